@@ -1,1 +1,56 @@
-"""Checks, encodes and decodes the values of a type."""
+"""Checks, encodes and decodes the values of machines, as their type annotations direct.
+
+A program declares `orders: dict[str, Order]`, and expects each order to come back as it went in: on
+another node, after a restart, and in its next release. The same goes for the arguments and answers
+of commands. We use no pickle, and msgpack alone would lose classes and time zones. So each
+annotation becomes a graph of *codecs*, one for each type in it:
+
+                         lower                             encode
+    Order("pen", 3)    --------->   {"item": "pen", ...}  -------->   msgpack bytes
+       a *value*       <---------        its *data*       <--------
+                         lift                              decode
+
+Each such pass is given a `Purpose`, whose flags say where the value goes and how strictly it is
+checked. Start reading at `value_type`, through which other packages use all this.
+
+    building the graph    tree, hints, records, constraints, limits
+    the codecs            codecs/, rare_codecs, members, revised
+    their helpers         purpose, plain, leaves, hooks, iterators
+    pydantic              models, model_codecs, foreign, foreign_records, pydantic_internals
+    facts about a type    traits, places, immutable, fingerprinted
+    classes that change   stored, unknown_fields, walk
+    reporting losses      readback, differences, equality, notices, growth, messages
+    calls                 arguments, answer
+    a machine's dicts     table, dict_views (here, because codecs must recognize them)
+
+These rules always hold:
+
+1. A value comes back unchanged, or the operation that would lose data is refused. Where existing
+   programs may rely on the loss, we warn instead.
+2. Stored bytes stay readable. During a rolling upgrade, the older release must also read those
+   that the newer one writes. "Release 0.8" and the like name releases of pyraft-fast; a release
+   without a number is one of the user's program.
+3. A newly stored record has all its defaults filled in, so that a later change of a default
+   cannot change it.
+4. A record's validators and hooks take effect once. Loading it must not add the tax again.
+
+These words recur:
+
+- A *form* is a `ValueType`, and a *hint* is an annotation.
+- A *record* is a class with named fields, such as a dataclass, or an instance of one. A *model*
+  is a record of pydantic's. A *hook* is a record's `__post_init__` or its like.
+- A *leaf* or *scalar* is a value without parts, such as a number or a date.
+- A *word* is one argument of a command as it travels. Redis clients send text, and Python
+  callers, who are called *typed*, send data.
+- A *generated* default comes from the program's factory, such as `uuid4`, and may differ each
+  time.
+- An *unknown* field is in the data but not in the class, because another release has written it.
+- A *table* is a dict of a machine, whose items are stored one by one.
+- A *schema* describes a machine's types. The cluster keeps it in the *catalog*, to check new
+  releases against it.
+- The cluster's *level* says which formats all nodes know. *Legacy* means the rules below level 7,
+  which are those of release 0.6. *Former* means the formats of release 0.8.
+
+Codecs are built once for each machine's class, and are shared by all threads, in nodes and in
+clients. So the state of one pass belongs in its `Purpose`, and never in a codec.
+"""

@@ -1,4 +1,9 @@
-"""The answer to a command that a program has called."""
+"""The answer to a command that a program has called.
+
+`node[Orders].add(...)` sends its command at once, and returns an `Answer`. That wraps the command's
+future, and decodes the result to the method's return type. It also helps to find a forgotten
+`await`.
+"""
 
 from __future__ import annotations
 
@@ -82,6 +87,7 @@ class Answer(AwaitableCall[R_co]):
             self.future.abandon()
 
     def _give_up(self) -> None:
+        """Cancel the call of a task that ends before it has begun to wait."""
         self.cancel()
 
     def __await__(self) -> Generator[Any, None, R_co]:
@@ -95,9 +101,10 @@ class Answer(AwaitableCall[R_co]):
         return self._take(answer)
 
     def _adapt(self, error: BaseException) -> None:
-        """The caller is about to get this error."""
+        """Let a subclass change an error in place, just before the caller gets it."""
 
     def _take(self, answer: Any) -> R_co:
+        """Decode the result. Raises WrongAnswer if it does not fit the declared return type."""
         try:
             return self._form.take(answer)  # type: ignore[no-any-return]
         except msgspec.ValidationError as error:
@@ -110,9 +117,11 @@ class Answer(AwaitableCall[R_co]):
 
 
 class AnswerInRollout(Answer[R_co]):
-    """The same from a machine with earlier classes, which may raise their own copy of an error.
+    """An answer from a machine whose earlier version may still be running the commands.
 
-    So `v1.NotFound` also becomes the `NotFound` of the program's other `packages`.
+    A program often keeps that version as a copy of its old module, with copies of its exceptions.
+    The command then raises `v1.NotFound`, which the caller's `except v2.NotFound` would miss. So we
+    make the error an instance of every class of that name in the program's top-level `packages`.
     """
 
     __slots__ = ("packages",)
@@ -124,6 +133,9 @@ class AnswerInRollout(Answer[R_co]):
     def _adapt(self, error: BaseException) -> None:
         cause = error.__cause__ if isinstance(error, HandlerError) else None
         kind = type(error if cause is None else cause)
+
+        # Classes that define `wire`, an error's text for clients, are ours. That includes those
+        # that were made at run time to combine others.
         alike = {
             cls
             for cls in subclasses_of(Exception)
@@ -132,8 +144,9 @@ class AnswerInRollout(Answer[R_co]):
             and cls.__module__.partition(".")[0] in self.packages
             and not isinstance(error, cls)
         }
+
         if alike and kind.__module__.partition(".")[0] in self.packages:
-            with contextlib.suppress(TypeError):  # their layouts differ
+            with contextlib.suppress(TypeError):  # Python cannot combine every set of classes
                 object.__setattr__(
                     error, "__class__", _joined(cast(Any, type(error)), frozenset(alike))
                 )
@@ -141,6 +154,7 @@ class AnswerInRollout(Answer[R_co]):
 
 @lru_cache(maxsize=256)
 def _joined(kind: Any, others: frozenset[type]) -> type:
+    """Return a subclass of `kind` and of all `others`, which has the name of `kind`."""
     members = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
     return type(kind.__name__, (kind, *others), members | {"wire": getattr(kind, "wire", None)})
 
@@ -150,6 +164,7 @@ class WrongAnswer(HandlerError, msgspec.ValidationError):
 
 
 def _name(future: Future) -> str:
+    """Return a command's name for messages, without the version in `orders.add@2`."""
     return str(future.cmd[0]).partition("@")[0] if future.cmd else "a command"
 
 

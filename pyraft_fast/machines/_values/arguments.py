@@ -3,6 +3,10 @@
 Constraints, pydantic's validators and default factories run before the log. A write may be computed
 more than once, and must get the same arguments each time.
 For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has made.
+
+A word that was completed in this way is *prepared*: it holds the final value, and is read without
+validators. `ArgumentIntake` prepares the words of one parameter, and `Preparation` those of a whole
+call. When the command runs, the function from `reading` turns each word into its value.
 """
 
 from __future__ import annotations
@@ -27,7 +31,11 @@ from pyraft_fast.machines._values.value_type import PREPARED, ValueType
 
 
 def reading(form: ValueType, what: str) -> Callable[..., Any]:
-    """`form.read` with errors that name the parameter `what`, and optionally with `notes`."""
+    """Return a function that reads one word, and raises CommandError if it does not fit.
+
+    `what` names the parameter in that error. If the function is given the purpose `notes`, it
+    records there whether the word had unknown fields.
+    """
 
     def read(word: Any, is_typed: bool = False, notes: Purpose | None = None) -> Any:
         try:
@@ -47,8 +55,12 @@ def _read(form: ValueType, word: Any, is_typed: bool, notes: Purpose | None) -> 
 def keeping_unknown(
     read: Callable[..., Any], form: ValueType, note: Callable[..., None]
 ) -> Callable[..., Any]:
-    """A `reading` that calls `note` if a Python caller's class has more fields than ours."""
-    notes = ARGUMENT.noting()  # a node runs one write at a time
+    """Wrap a function from `reading`, so that it reports unknown fields.
+
+    A Python caller of a newer release may send fields that our class lacks. We then call
+    `note(form, data, value)`, so that they are kept if the write stores the record.
+    """
+    notes = ARGUMENT.noting()  # it can be reused, since a node runs one write at a time
 
     def read_noting(word: Any, is_typed: bool = False) -> Any:
         if not is_typed:
@@ -70,14 +82,14 @@ def has_unknown(read: Callable[..., Any], word: Any) -> bool:
 
 
 class _ThreadNotes(threading.local):
-    """The notes on a new argument. The nodes of one process share their intakes."""
+    """A purpose that takes notes for each thread, since the nodes of a process share an intake."""
 
     def __init__(self) -> None:
         self.purpose = NEW_ARGUMENT.noting()
 
 
 class ArgumentIntake:
-    """How the arguments of one parameter are accepted. `what` names it in errors."""
+    """Validates and completes the arguments of one parameter. `what` names it in errors."""
 
     def __init__(self, form: ValueType, what: str) -> None:
         self._form = form
@@ -88,7 +100,7 @@ class ArgumentIntake:
         self.has_checks = self._is_checked or self._has_hooks
 
     def accept(self, word: Any, is_typed: bool) -> Any:
-        """The value in a new word, checked in every way. Raises CommandError."""
+        """Return a word's value, after constraints and validators. Raises CommandError."""
         return self._parse(word, NEW_ARGUMENT if is_typed else NEW_TEXT)
 
     def _parse(self, word: Any, purpose: Purpose) -> Any:
@@ -98,7 +110,7 @@ class ArgumentIntake:
             raise misfit(self._form.title, self._what, word, error) from None
 
     def prepare(self, word: Any, is_typed: bool) -> Any:
-        """The word to put into the log. Raises CommandError."""
+        """Check a word, and return the word to log in its place. Raises CommandError."""
         form = self._form
         if form.is_prepared(word):  # its command had to wait, and is admitted again
             return word
@@ -106,6 +118,9 @@ class ArgumentIntake:
             if self._is_checked:
                 self.accept(word, is_typed)
             return word
+
+        # Run the validators and factories now, and encode their result, together with any fields
+        # that only the caller's release knows.
         notes = self._notes.purpose
         notes.has_unknown = False
         value = self._parse(word, notes if is_typed else NEW_TEXT)
@@ -115,6 +130,9 @@ class ArgumentIntake:
                 unknown = UnknownFields()
                 unknown.note(form, form.data_in(word), value)
                 data = unknown.restore(None, form, decode(encode(data)), value)
+
+            # If the type takes bytes, a real argument could begin with PREPARED. Such a type gets
+            # an ordinary word, which cannot name a time zone.
             return form.word_with(data) if form.traits.takes_bytes else PREPARED + encode(data)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form.title, self._what, word, error) from None
@@ -137,7 +155,11 @@ def intake_of(form: ValueType, what: str) -> ArgumentIntake | None:
 
 
 class Preparation:
-    """The intakes of one write; `more` is that of its `*args`."""
+    """Prepares all arguments of one write.
+
+    `intakes` has one entry for each parameter, and `more` is that of `*args`. None stands for a
+    parameter that needs no preparation. `words[0]` is always the command's name.
+    """
 
     def __init__(
         self, intakes: Sequence[ArgumentIntake | None], more: ArgumentIntake | None
@@ -148,7 +170,7 @@ class Preparation:
         self.has_checks = any(intake.has_checks for intake in (*intakes, more) if intake)
 
     def is_needed(self, words: list[Any]) -> bool:
-        """False if `run` would do nothing. Ask this only without `has_checks`."""
+        """Whether `run` could change a word. With `has_checks`, it must run in any case."""
         for at in range(1, len(words)):
             intake = self._intakes[at - 1] if at <= len(self._intakes) else self._more
             if intake is not None and intake.may_vary(words[at], False):

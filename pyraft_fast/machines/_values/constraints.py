@@ -1,6 +1,11 @@
-"""Checks values against what their annotations say in `Annotated`.
+"""Turns the metadata in `Annotated[int, Gt(0)]` into a function that checks values.
 
-Metadata that none of msgspec, annotated-types and pydantic defines are ignored.
+A *limit*, such as `gt=0`, only accepts or refuses a value. A *validator* of pydantic's may also
+replace it. Arguments go through both. Values that a write stores are held to the limits alone,
+since a validator need not accept its own result.
+
+Each object in the metadata is called a *note* here. Those that none of msgspec, annotated-types and
+pydantic understands are ignored.
 """
 
 from __future__ import annotations
@@ -30,16 +35,19 @@ def check_of(
     default: Any = UNSET,
     regex_engine: str | None = None,
 ) -> Check | None:
-    """The check of a value as a whole, or None if it has no constraints. `default` always passes.
+    """Return the check for an annotation's metadata, or None if they constrain nothing.
 
-    For an argument it also runs pydantic's validators, which may return another value. Stored
-    values are held to limits alone, since a validator need not accept its own result.
-    With a `regex_engine`, the limits are pydantic's.
+    It covers the value as a whole, since its parts have checks of their own. `default` always
+    passes. `regex_engine` is None, unless pydantic is to judge the limits: then it names the engine
+    for their patterns.
     """
     notes, checks = list(_flattened(metadata)), []
+
+    # pydantic takes over all notes but msgspec's, which it does not know.
     if is_argument and has_validator(notes):
         checks.append(_validator(hint, [note for note in notes if _library(note) != "msgspec"]))
         notes = [note for note in notes if _library(note) == "msgspec"]
+
     checks += [limit.check for limit in _limits(notes, regex_engine)]
     for note in notes:
         if type(note).__name__ == "Predicate":
@@ -53,6 +61,7 @@ def bounds_of(metadata: Iterable[Any]) -> dict[str, Any]:
 
 
 def _limits(notes: list[Any], regex_engine: str | None) -> list[Limit]:
+    """Collect the limits in the notes. All three libraries use the same attribute names."""
     limits: list[Limit] = []
     of_pydantic: dict[str, Limit] = {}  # a later one replaces an earlier one of the same name
     for note in notes:
@@ -115,6 +124,7 @@ def _library(note: Any) -> str:
 
 
 def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
+    """Yield the notes that we understand, including those inside a pydantic `Field(...)`."""
     for note in metadata:
         if type(note).__name__ == "FieldInfo" or hasattr(note, "from_annotation"):  # or a subclass
             yield from _flattened(note.metadata)
@@ -123,7 +133,7 @@ def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
 
 
 def is_converted(cls: Any, name: str, info: Any) -> bool:
-    """Whether a field's value is a validator's result, which its limits need not hold for."""
+    """Whether a pydantic field has a validator, whose result need not meet the field's limits."""
     validators = pydantic_internals.decorators_of(cls).field_validators.values()
     is_named = any({name, "*"} & {*validator.info.fields} for validator in validators)
     return is_named or any(type(note).__name__.endswith("Validator") for note in info.metadata)
@@ -160,6 +170,7 @@ def _classes(hint: Any) -> Any:
 
 
 def _all(checks: list[Check], default: Any, value: Any) -> Any:
+    """Run the checks in order, each on the result of the one before."""
     if default is not UNSET and value == default:
         return value
     for check in checks:
@@ -175,7 +186,10 @@ def _predicate(accepts: Callable[[Any], Any], value: Any) -> Any:
 
 
 def _union(members: list[tuple[Any, list[Check]]], value: Any) -> Any:
-    """Check a value as its alternative. Its own class comes first, so a subclass gets its check."""
+    """Run the checks of the alternative that a value belongs to.
+
+    An exact match of the class comes first, so that in `Pet | Dog` a dog gets the checks of `Dog`.
+    """
     for classes, checks in members:
         if classes is type(value):
             return _all(checks, UNSET, value)

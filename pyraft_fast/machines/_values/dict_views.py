@@ -2,6 +2,11 @@
 
 A loop decodes one item at a time, and forgets those that the command has neither changed nor
 kept. So a search through a million items needs no more memory than one through a hundred.
+
+`table` and `_mapping` are a `_state.tables.StoredDict`. It stores each item under a *name*, which
+is the text of its key. `table.names` and `table.form` are the types of its keys and values, and
+with `has_texts` the keys are strings, and so are their own names. We set `is_iterated` and
+`has_read_items` to tell it how the running command has used it.
 """
 
 from __future__ import annotations
@@ -24,7 +29,7 @@ class TableKeys(KeysView[Any]):
 
 
 class TableValues(ValuesView[Any]):
-    """The result of `values()`. It can be indexed, like the list of release 0.4."""
+    """The result of `values()`. It can be indexed, for programs that expect a list."""
 
     _mapping: Any
 
@@ -40,6 +45,8 @@ class TableValues(ValuesView[Any]):
     def __getitem__(self, at: Any) -> Any:
         if type(at) is not int:
             return [*self][at]
+
+        # A negative index walks backwards: -1 skips no item, -2 skips one, and so on.
         table = self._mapping
         for name in islice(table.in_order(at < 0), ~at if at < 0 else at, None):
             return self._item(name)
@@ -57,6 +64,8 @@ class TableItems(TableValues, ItemsView[Any, Any]):
 
     def __contains__(self, item: Any) -> bool:
         is_known = type(item) is tuple and len(item) == 2 and item[0] in self._mapping
+
+        # `in` compares by identity first and then by equality, as a real dict's view does.
         return is_known and item[1] in (self._mapping[item[0]],)
 
     def _item(self, name: str) -> Any:
@@ -72,20 +81,35 @@ class TableItems(TableValues, ItemsView[Any, Any]):
 
 
 def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
+    """Iterate over a table's values, or over its items if `key_of` turns names into keys.
+
+    The loop's body may change a value in place. `Loop` detects that by inspecting the objects that
+    the value consists of, and forgets the unchanged ones. With `keeps_all` it forgets none, and
+    leaves them to the transaction.
+    """
     form, names = table.form, table.in_order(backwards)
-    # An inner call's savepoint refers to every value that it might have to restore.
+
+    # An immutable value needs no inspection, and an opaque one allows none. During a call through
+    # `self.other(...)`, a savepoint refers to every value that it might have to restore.
     keeps_all = form.is_fixed or form.traits.is_opaque or table.transaction.savepoint is not None
-    if form.traits.has_changing_hashables:  # the level's codec says whether such changes count
+
+    # Whether a custom class with a hash counts as mutable depends on the cluster's level.
+    if form.traits.has_changing_hashables:
         codec = table.value_codec
         keeps_all = keeps_all or codec.is_fixed or codec.traits.has_changing_hashables
-    # A write stores the generated defaults that it has seen.
+
+    # If stored items lack a generated default, a write must store those that it has seen.
     keeps_all = keeps_all or (table.is_incomplete and table.overlay is not None)
+
     table.is_iterated = True
     return Loop(table, names, key_of, None if keeps_all else form.classes, form.traits.leaves)
 
 
 def skipping_removed(table: Any, keys: Iterator[Any]) -> Iterator[Any]:
-    """The same keys, without those that are removed meanwhile."""
+    """Iterate over `keys`, and skip those that the loop's body has removed from the table.
+
+    A real dict would raise if its size changed during a loop. We only warn.
+    """
     table.is_iterated = True
     return _skipping_removed(table, keys, table.resizes)
 

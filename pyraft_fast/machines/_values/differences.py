@@ -3,6 +3,10 @@
 `==` is not enough. It takes a Counter for a dict and True for 1, and overlooks time zones and
 attributes that are not fields. But a value may become its declared type if that loses nothing:
 1 may come back as 1.0, and a dict as the dataclass with the same fields.
+
+Throughout, `given` is the program's value, and `back` is the result of encoding and decoding it.
+`readback` turns the differences into warnings, and a tagged union uses them to choose the
+alternative that loses least.
 """
 
 from __future__ import annotations
@@ -43,7 +47,7 @@ Owner: TypeAlias = tuple[type, str] | None
 
 
 class Change(Enum):
-    """A change to a part of a value."""
+    """The way in which a part of a value has changed."""
 
     CLASS = auto()
     VALUE = auto()
@@ -63,9 +67,11 @@ class Difference(NamedTuple):
 
 
 class Comparison:
-    """Collects the differences between two values, and the attributes of the first one's records.
+    """Compares two values when it is created, and holds the results.
 
-    With `counts_set`, models must also agree on which of their fields are set.
+    `differences` lists the parts that have changed. `attributes` has the attributes of the records
+    in `given` that are not fields. `conversions` has the pairs of classes of which one became the
+    other. With `counts_set`, which is for arguments, models must also agree on `model_fields_set`.
     """
 
     def __init__(self, given: Any, back: Any, counts_set: bool = False) -> None:
@@ -76,7 +82,13 @@ class Comparison:
         self._seen: dict[int, Any] = {}  # by id
         self._fields: dict[int, Any] = {}  # the objects in fields, once all of them are compared
         self._undeclared: list[Difference] = []
+
+        # First compare the fields. Other attributes are only collected, in `_undeclared`.
         self._compare(given, back, None)
+
+        # Then compare those attributes. They often refer to objects in the fields, as an index of
+        # an order's lines does. Such objects are skipped now, or their differences would count
+        # twice. So `_fields` is empty during the first phase, and filled during the second.
         self._fields = self._seen
         for attribute in self._undeclared:
             self.attributes.setdefault(attribute.owner, []).append(attribute.given)
@@ -84,7 +96,10 @@ class Comparison:
                 self.differences.append(attribute)
 
     def matches(self, given: Any, other: Any) -> bool:
-        """Whether an attribute is like another, apart from what it shares with the fields."""
+        """Whether two values of an attribute are alike, apart from objects in the fields.
+
+        This adds nothing to `differences`.
+        """
         before = self.differences, self._undeclared
         self.differences, self._undeclared, self._seen = [], [], {}
         self._compare(given, other, None)
@@ -125,12 +140,15 @@ class Comparison:
         """Compare values of different classes."""
         if not self._fields:  # attributes besides the fields are not stored
             self.conversions.add((type(given), type(back)))
+
+        # These conversions are intended, and their contents are not compared.
         if isinstance(given, Table | TableKeys | TableValues):  # walking it again could fetch items
             return
         if isinstance(given, Enum) and isinstance(back, Enum):  # an earlier version's member
             return
         if isinstance(back, Iterator):  # it is declared as one
             return
+
         has_parts = isinstance(given, (dict, *SEQUENCES)) or models.is_record(type(given))
         if has_parts and models.is_record(type(back)):
             self._compare_with_record(given, back)
@@ -152,6 +170,7 @@ class Comparison:
         cls = type(record)
         if self._counts_set and isinstance(given, dict) and models.is_validated(cls):
             return  # in an argument, it is input for pydantic
+
         fields = [*records.slots_of(cls)]
         if isinstance(given, SEQUENCES):
             names = [field.name for field in fields]
@@ -160,10 +179,13 @@ class Comparison:
             }
         else:
             entries = records.fields_in(given)
+
+        # A key may be a field's stored name or its alias. Map all of these to the attribute.
         own = {field.stored_name: field.name for field in fields}
         own |= {alias: name for name, alias in models.aliases_of(cls).items()}
         own |= records.stated_names(cls)
         tags = "@type", getattr(getattr(cls, "__struct_config__", None), "tag_field", None)
+
         for key, item in entries.items():
             name = str(key) if hasattr(record, str(key)) else own.get(key)
             if name is not None:
@@ -172,21 +194,24 @@ class Comparison:
                 self._note(Change.ATTRIBUTE, (cls, key), item, ABSENT)
 
     def _compare_records(self, given: Any, back: Any) -> None:
+        """Compare the fields of two records of one class, and collect their other attributes."""
         cls: Any = type(given)
         # Our own records, such as `Timer`, are meant to hold plain data.
         if not self._is_new(given) or cls.__module__.startswith("pyraft_fast."):
             return
+
         is_model = models.is_model(cls)
         for name in records.attribute_fields(cls) or ():
             # Asking a model for a deprecated field would warn.
             item = vars(given).get(name, UNSET) if is_model else getattr(given, name, UNSET)
             other = vars(back).get(name, UNSET) if is_model else getattr(back, name, UNSET)
-            if item is not other and item is not UNSET:  # or else it gets its default
+            if item is not other and item is not UNSET:  # an absent field may get its default
                 self._compare(item, other, (cls, name))
         if is_model and given.model_extra:
             self._compare(given.model_extra, back.model_extra or {}, (cls, "model_extra"))
         if is_model and self._counts_set and given.model_fields_set != back.model_fields_set:
             self._note(Change.FIELDS_SET, (cls, "model_fields_set"), given, back)
+
         ours, theirs = _attributes(given), _attributes(back)
         for name in ours | theirs:
             pair = ours.get(name, ABSENT), theirs.get(name, ABSENT)
@@ -195,10 +220,14 @@ class Comparison:
     def _compare_entries(self, given: Mapping[Any, Any], back: Any, owner: Owner) -> None:
         if not self._is_new(given):
             return
+
+        # Keys that were converted cannot be looked up, so we pair the entries by position.
         if len(given) == len(back) and given.keys() != back.keys():
             self._compare_items([*given.items()], [*back.items()], owner)
             return
-        if self._fields and len(back) > len(given):  # in a field, those are defaults
+
+        # Added keys count only in the second phase. Inside a field, they are defaults.
+        if self._fields and len(back) > len(given):
             self._note(Change.VALUE, owner, given, back)
         for key, item in given.items():
             if key in back:
@@ -216,12 +245,14 @@ class Comparison:
             self._compare(item, other, owner)
 
     def _compare_leaves(self, given: Any, back: Any, owner: Owner) -> None:
+        """Compare two objects of one class that is neither a record nor a container."""
         if isinstance(given, datetime) and given.utcoffset() is not None:
             # In the hour that a zone repeats, times of two zones are never equal.
             is_equal = back.utcoffset() is not None and not given - back
         elif isinstance(given, datetime):
             is_equal = (given, given.fold) == (back, back.fold)
         elif isinstance(given, Enum | type | ModuleType):
+            # These are compared by identity, and the caller has found that they differ.
             is_equal = False
         elif inspect.isroutine(given) and hasattr(given, "__self__"):  # as `self.lines.append`
             self._compare(given.__self__, back.__self__, owner)
@@ -229,13 +260,14 @@ class Comparison:
         elif isinstance(given, itertools.count):
             is_equal = repr(given) == repr(back)
         elif inspect.isroutine(given) or isinstance(given, Iterator):
-            is_equal = True  # nothing can tell
+            is_equal = True  # they cannot be compared, so we report nothing
         elif is_comparable(given):
             is_equal = is_same(given, back)
         else:
             if self._is_new(given):
                 self._compare_entries(_attributes(given), _attributes(back), owner)
             return
+
         if is_equal:
             self._compare_zones(given, back, owner)
         else:
@@ -262,6 +294,8 @@ def _pairs(given: Any, back: Any) -> Iterable[tuple[Any, Any]]:
     """The items of two containers of the same length, each with its counterpart."""
     if not isinstance(given, Set):
         return zip(given, back, strict=True)
+
+    # Sets have no order. Pair the equal elements first, and the rest by their text.
     members = {item: item for item in back}
     pairs = [(item, members.pop(item)) for item in given if item in back]
     changed = sorted((item for item in given if item not in back), key=str)
@@ -287,7 +321,8 @@ def _attributes(value: Any) -> dict[str, Any]:
 
 @lru_cache(maxsize=4096)
 def _other_slots(cls: Any) -> list[str]:
-    if hasattr(cls, "__attrs_attrs__"):  # there they hold cached properties
+    """Return the names in a class's `__slots__` that are not fields."""
+    if hasattr(cls, "__attrs_attrs__"):  # attrs uses such slots for cached properties
         return []
     fields = records.attribute_fields(cls) or ()
     return [

@@ -1,4 +1,9 @@
-"""Tells whether a value has come back as it went in, where `==` alone cannot."""
+"""Tells whether a value has come back as it went in, where `==` alone cannot.
+
+`foreign` refuses to store a value that fails this test, so an unchanged value must pass even if it
+holds a NaN, or its class has no `__eq__`. `differences` has a stricter comparison, which also says
+what has changed.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +28,13 @@ def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
         return is_same([*value.items()], [*back.items()], may_parse) or value == back
     if type(value) is not type(back):
         return (may_parse and type(value) in PLAIN) or bool(value == back)
+
     if isinstance(value, list | tuple | deque):
         pairs = zip(value, back, strict=False)
         return len(value) == len(back) and all(is_same(*pair, may_parse) for pair in pairs)
     if models.is_model(type(value)) or dataclasses.is_dataclass(value):
         return is_same(records.fields_in(value), records.fields_in(back))
+
     if not is_comparable(value):
         return is_same(_attributes(value), _attributes(back))
     if hasattr(value, "unicode_string") and models.is_pydantic(value):

@@ -1,4 +1,12 @@
-"""The classes in a type as msgspec sees them. Fingerprints in logs depend on exactly this walk."""
+"""Lists the classes in a type that count towards the fingerprint of a machine's command.
+
+A fingerprint is a checksum of a command's code and of the classes in the state (`Shape.code`). Old
+logs hold such numbers, and a node that replays one compares them with its own.
+
+They are defined by msgspec's description of a type, which lists other classes than our codecs do:
+it includes enums, for example. This walk must not change, or an unchanged program would look
+edited.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +39,7 @@ def fingerprinted(form: ValueType) -> list[type]:
 
 
 def _parts(kind: Any, seen: set[Any]) -> Iterator[Any]:
+    """Yield a `msgspec.inspect` type and all types inside it. Each class comes once."""
     if getattr(kind, "cls", None) in seen:
         return
     if hasattr(kind, "cls"):

@@ -1,4 +1,10 @@
-"""The codec of types that only pydantic knows."""
+"""The codec of types that only pydantic knows, such as `Path`, `HttpUrl` or a custom class.
+
+We cannot see the parts of such a *foreign* type, so pydantic writes and reads it as a whole. Two of
+our promises need extra work then. Each value is read back, to prove that it is unchanged. And if
+the type has records inside, we search its data for fields of other releases, which pydantic would
+drop. `purpose.carrier`, an `UnknownFields`, holds those between loading and storing.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +28,16 @@ from pyraft_fast.machines._values.plain import plain
 from pyraft_fast.machines._values.purpose import INSPECT, Purpose
 
 RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
-FieldPlaces: TypeAlias = list[tuple[dict[str, Any], Any]]  # each record's data, and the value
+# The occurrences of one unknown field: the data of each record that has it, and its value there.
+FieldPlaces: TypeAlias = list[tuple[dict[str, Any], Any]]
 
 
 class Custom(Scalar):
-    """A type that msgspec does not know. Unions, keys and indexes treat it as a leaf."""
+    """A type that msgspec does not know. Unions, keys and indexes treat it as a leaf.
+
+    This is the base of `Foreign`, `Members` and `Revised`. `place` names the annotation in
+    warnings, and with `is_optional` the type also allows None.
+    """
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool) -> None:
         super().__init__(str | None if is_optional else str)
@@ -51,6 +62,7 @@ class Foreign(Custom):
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
         super().__init__(cls, place, is_optional)
         self._adapter = models.shared_adapter(cls)
+
         # pydantic writes `Literal[Kind.SOLO]` as the member's value, but does not read that.
         self._literals = {repr(arg.value): arg for arg in get_args(cls) if isinstance(arg, Enum)}
         # Nor does it read the member Decimal("0.19") of an enum from "0.19".
@@ -58,11 +70,14 @@ class Foreign(Custom):
         if isinstance(cls, type) and issubclass(cls, Enum):
             with contextlib.suppress(TypeError):
                 self._enum_members = {repr(self.written(member)): member for member in cls}
+
         self._is_iterable = (get_origin(cls) or cls) is Iterable
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
         # A class with a hash can be a key, but a write may still change it in place.
         self.is_only_hashable = not (self.is_mutable or is_immutable(cls))
+
+        # pydantic's schema tells us whether there are records or iterators inside.
         parts = [*models.schema_parts(self._adapter.core_schema)]
         types = [part.get("type") for part in parts]
         records = [part for part in parts if part.get("type") in RECORD_SCHEMAS]
@@ -82,14 +97,16 @@ class Foreign(Custom):
             value = listed(value)
         if purpose.warns and isinstance(value, Iterator):
             notices.warn_used_up(self.place, type(value).__name__)
+
         data = self._data_of(value, purpose)
         if purpose.is_legacy:
             self._check_as_legacy(value, data, purpose)
         elif purpose.is_stored:
             self._check(value, data, purpose)
         elif not (purpose.is_shown or purpose.is_key):
-            with contextlib.suppress(ValidationError):  # the receiver reports that
+            with contextlib.suppress(ValidationError):  # the receiver reports invalid data
                 self._check(value, data, purpose)
+
         if self.has_records and purpose.is_stored and purpose.warns:
             notices.warn_unchecked_records(self.place, title_of(self.cls))
         if self.has_records and purpose.carrier is not None:
@@ -97,9 +114,11 @@ class Foreign(Custom):
         return data
 
     def _with_unknown(self, value: Any, data: Any, purpose: Purpose) -> Any:
-        """Add the fields of other releases, except for those that this one reads.
+        """Return the data with the unknown fields put back, except those that change the value.
 
-        A validator may take the former `title` for `subject`, and would undo each change to that.
+        Suppose that `title` was renamed, and a validator copies an old `title` into `subject`.
+        `title` looks unknown, since pydantic does not write it. If we kept it, each load would
+        overwrite the current `subject` with it.
         """
         whole = plain(data)
         added: dict[tuple[type, str], FieldPlaces] = {}  # by class and name
@@ -109,10 +128,12 @@ class Foreign(Custom):
                 added.setdefault((codec.cls, name), []).append((fields, item))
         if not added:
             return data
+
         expected = self._value_of(plain(data), purpose)
         if self._reads_as(whole, expected, purpose):
             return whole
-        # To find those that it reads, take all of them out, and put them back one by one.
+
+        # Some field changes the value. To find it, take all out, and put them back one by one.
         for (_, name), places in added.items():
             _remove_field(name, places)
         for (_, name), places in added.items():
@@ -123,9 +144,10 @@ class Foreign(Custom):
         return whole
 
     def _reads_as(self, data: Any, expected: Any, purpose: Purpose) -> bool:
+        """Whether pydantic makes the value `expected` of these data."""
         try:
             return is_same(expected, self._value_of(plain(data), purpose))
-        except (ValidationError, KeyError):  # a validator that finds `first` may count on `last`
+        except (ValidationError, KeyError):  # a validator may expect two old fields together
             return False
 
     def records_in(self, data: Any, value: Any) -> Iterator[tuple[ForeignRecord, Any, Any]]:
@@ -141,6 +163,7 @@ class Foreign(Custom):
             return None
 
     def _data_of(self, value: Any, purpose: Purpose) -> Any:
+        """Return a value's data. Secrets are in the clear, unless an operator inspects them."""
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
             return MASK if purpose is INSPECT else plain(value.get_secret_value())
         if type(value) is str and self.is_text:
@@ -166,10 +189,13 @@ class Foreign(Custom):
         back = self._value_of(plain(data), purpose)  # on a copy, which a validator may change
         if is_same(value, back):
             return
+
+        # Raw input may change once, as it is parsed. The result must then survive a round trip.
         if self._is_input_for(value, back, purpose):
             again = self._value_of(self._data_of(back, purpose), purpose)
             if is_same(back, again):
                 return
+
         advice = ": declare a list or a dict" if _hides_parts(self.cls) else ""
         raise _changed(value, back, advice)
 
@@ -199,6 +225,7 @@ class Foreign(Custom):
         return value
 
     def _note_unknown(self, data: Any, value: Any, purpose: Purpose) -> None:
+        """Tell the purpose of the fields that the data have, and this release would not write."""
         written = self._rewritten(data, value)
         if purpose.carrier is None and written == data:
             return
@@ -209,6 +236,7 @@ class Foreign(Custom):
                 purpose.carrier.lifted(codec, record, unknown)
 
     def _value_of(self, data: Any, purpose: Purpose) -> Any:
+        """Return the value that data stand for, without taking notes. Raises ValidationError."""
         if self._enum_members and not purpose.is_legacy and repr(data) in self._enum_members:
             return self._enum_members[repr(data)]
         value = self._validated(data)
@@ -217,10 +245,12 @@ class Foreign(Custom):
         return value
 
     def _validated(self, data: Any) -> Any:
+        """Let pydantic read data: as Python objects if it can, and otherwise as JSON."""
         if data is None and self.is_optional:
             return None
         if self._literals and repr(data) in self._literals:
             return self._literals[repr(data)]
+
         is_json = type(data) is str and data.startswith(("[", "{"))  # as from a Redis client
         if not (is_json and self._is_iterator):  # pydantic would iterate over its characters
             with contextlib.suppress(Exception):  # a validator may raise anything for a wrong form

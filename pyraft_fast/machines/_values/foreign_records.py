@@ -1,7 +1,12 @@
-"""Finds the records in pydantic's JSON: inside a custom class, or in a former container.
+"""Finds the records, and their unknown fields, in data that pydantic has written.
 
-pydantic skips the fields that a class lacks. To find them, the stored data are compared with what
-pydantic writes for their value in this release.
+A type that pydantic stores as a whole (see `foreign`) may hold records for which we have no codecs.
+When it reads them, pydantic silently skips the fields of other releases, which we must keep. To
+find those, we let it write the value again, and compare:
+
+    data      {"item": "pen", "note": "urgent"}    as stored by a newer release
+    value     Order(item="pen")                    as pydantic has read it
+    written   {"item": "pen"}                      so "note" is unknown
 """
 
 from __future__ import annotations
@@ -20,7 +25,7 @@ from pyraft_fast.machines._values.purpose import Purpose
 
 
 class ForeignRecord(RecordCodec):
-    """Stands in for the codec of one record, for which pydantic has `written` these fields."""
+    """Acts as the codec of a single instance, so that `UnknownFields` can treat it like others."""
 
     def __init__(self, cls: type, written: dict[str, Any]) -> None:
         super().__init__(cls, None)
@@ -36,12 +41,18 @@ class ForeignRecord(RecordCodec):
 def find_records(
     data: Any, written: Any, value: Any, has_typed_dicts: bool
 ) -> Iterator[tuple[ForeignRecord, Any, Any]]:
-    """Yield the codec, data and object of each record, outermost first."""
+    """Yield the codec, data and object of each record, outermost first.
+
+    This walks `data`, `written` and `value` side by side, and stops where their structures differ.
+    A TypedDict is a plain dict at run time, so with `has_typed_dicts` every dict counts as a
+    record.
+    """
     while pydantic_internals.is_root(type(value)):
         value = value.root
     if type(data) is str and type(written) in (dict, list):  # an argument may come as JSON
         with contextlib.suppress(DecodeError):
             data = from_json(data)
+
     parts: dict[Any, Any] = {}  # by their key or position in the data
     if type(data) is dict and type(written) is dict:
         is_record = models.is_model(type(value)) or dataclasses.is_dataclass(value)
@@ -55,6 +66,7 @@ def find_records(
         parts = {key: part for key, part in parts.items() if key in data and key in written}
     elif type(data) is list and type(written) is list and isinstance(value, Sequence):
         parts = dict(enumerate(value)) if len(data) == len(written) == len(value) else {}
+
     for key, part in parts.items():
         yield from find_records(data[key], written[key], part, has_typed_dicts)
 

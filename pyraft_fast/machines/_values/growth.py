@@ -1,4 +1,9 @@
-"""Warns about a stored value whose list keeps growing, long before it would be refused."""
+"""Warns about a stored value whose list keeps growing, long before it would be refused.
+
+A list is stored as one value, so each `append` rewrites all of it, and fails once it passes
+ITEM_BYTES_MAX. Tests with a few elements show neither problem. So when a write stores a value of
+LARGE_BYTES_MIN or more, we suggest a dict of the machine, whose items are stored one by one.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +22,17 @@ ELEMENTS_MIN: Final = 20  # with fewer, the elements are large rather than many
 
 
 def warn_if_long(place: str, name: str, value: Any, kind: Any, key_title: str | None) -> bool:
-    """Show the dict that should replace a long collection. Returns whether there is one.
+    """Warn if a value is a long collection, or has one as a field. Returns whether it warned.
 
-    `value` is the machine's field `name`, or with `key_title` an item of the dict `name`.
+    `value` has the type `kind`, and is the machine's field `name`. If it is an item of the dict
+    `name` instead, `key_title` is the type of that dict's keys. `place` names the value in the
+    warning.
     """
     parts = {name: (value, kind)}
     if models.is_record(type(value)):
         hints = records.hints_of(type(value))
         parts = {field: (getattr(value, field, None), hint) for field, hint in hints.items()}
+
     for field, (part, hint) in parts.items():
         if isinstance(part, list | tuple | deque | set | frozenset | dict):
             if len(part) < ELEMENTS_MIN:
@@ -42,11 +50,15 @@ def warn_if_long(place: str, name: str, value: Any, kind: Any, key_title: str | 
 
 
 def _dict_for(collection: Any, hint: Any, key_title: str | None) -> str:
-    """`dict[int, Entry]` for a `list[Entry]`. Inside an item, that item's key comes first."""
+    """Return the annotation to suggest, such as `dict[int, Entry]` for a `list[Entry]`.
+
+    If the list is inside an item with a `str` key, that is `dict[tuple[str, int], Entry]`.
+    """
     arguments = get_args(hint)
     if type(None) in arguments:
         arguments = get_args(arguments[0])
     titles = [*map(title_of, arguments), "Any", "Any"]
+
     if isinstance(collection, dict):
         key, item = titles[:2]
     elif isinstance(collection, set | frozenset):

@@ -1,7 +1,8 @@
-"""Reads annotations: quoted names, aliases, type variables and qualifiers.
+"""Resolves annotations: quoted names, aliases, type variables, and qualifiers such as `Final`.
 
-Pythons differ in how much of this they do. 3.11 resolves the name in `list["Comment"]`, and 3.10
-leaves it as text. What comes out of `resolve` is the same on all of them.
+Versions of Python differ in how much of this they do. 3.11 resolves the name in `list["Comment"]`,
+and 3.10 leaves it as text. The type decides the stored bytes, and all nodes must agree on those. So
+`resolve` gives the same result on every version.
 """
 
 from __future__ import annotations
@@ -35,7 +36,11 @@ COMPARED_DEPTH_MAX: Final = 24  # two aliases that contain themselves could be c
 
 
 class Resolved(NamedTuple):
-    """An annotation whose outermost part is a type, and the scope of the names inside it."""
+    """An annotation whose outermost part is a type, and the scope of the names inside it.
+
+    The flags say whether a quoted name, or an alias with arguments, has led to it. Release 0.8 may
+    store such types differently, so `tree` needs to know.
+    """
 
     hint: Any
     scope: Scope
@@ -69,7 +74,8 @@ def is_alias(hint: Any) -> bool:
 
 def unwrapped(hint: Any) -> Any:
     """The type inside a type variable, a NewType or a qualifier. Others are returned unchanged."""
-    if isinstance(hint, TypeVar):  # data were stored without regard to its default
+    # A variable's default is ignored, since existing data were stored without regard to it.
+    if isinstance(hint, TypeVar):
         return hint.__bound__ or Any
     if hasattr(hint, "__supertype__"):
         return hint.__supertype__
@@ -84,11 +90,13 @@ def without_metadata(hint: Any) -> Any:
 
 
 def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope) -> Resolved:
+    """Resolve an alias with its arguments. With `type Row[T] = list[T]`, `Row[int]` is a list."""
     if alias.__name__ == "JsonValue":  # pydantic's, which is plain data
         return Resolved(Any, scope)
     value = alias.__value__
     if not args:
         return resolve(value, scope)
+
     if isinstance(value, str):
         value = _evaluated(value, scope)
     variables = alias.__type_params__
@@ -104,10 +112,12 @@ def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope) -> Resolved:
 
 
 def _evaluated(text: str | ForwardRef, scope: Scope) -> Any:
+    """Look up a quoted annotation in a scope. Returns it unchanged if that fails."""
+    # Each owner offers its type parameters and itself, then its module, then its nested classes.
     names: ChainMap[str, Any] = ChainMap()
     for owner in scope:
         own = [*getattr(owner, "__type_params__", ())]
-        if not isinstance(owner, types.FunctionType):  # it may be local to a function
+        if not isinstance(owner, types.FunctionType):  # a local class is not in its module
             own.append(owner)
         names.maps.append({getattr(thing, "__name__", ""): thing for thing in own})
         names.maps.append(getattr(sys.modules.get(owner.__module__), "__dict__", {}))
@@ -115,6 +125,8 @@ def _evaluated(text: str | ForwardRef, scope: Scope) -> Any:
             names.maps.append(
                 {name: it for name, it in vars(owner).items() if isinstance(it, type)}
             )
+
+    # `get_type_hints` does the evaluation, and takes any object that has annotations.
     holder: Any = types.SimpleNamespace(__annotations__={"it": text})
     try:
         return get_type_hints(holder, {}, dict(names), include_extras=True)["it"]
@@ -129,9 +141,13 @@ def scope_of(cls: type, attribute: str) -> Scope:
 
 
 def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
-    """Whether two annotations differ at most in which of their names are resolved already."""
+    """Whether two annotations differ at most in which of their names are resolved already.
+
+    `tree` asks this to notice that an alias contains itself, as in `Json = int | list["Json"]`.
+    """
     if one.hint == other.hint:
         return True
+
     origin, other_origin = get_origin(one.hint), get_origin(other.hint)
     args, other_args = get_args(one.hint), get_args(other.hint)
     if origin in (None, Literal) or len(args) != len(other_args) or depth == COMPARED_DEPTH_MAX:
@@ -144,6 +160,7 @@ def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
         if repr(args[1:]) != repr(other_args[1:]):  # a `Field` equals only itself
             return False
         args = args[:1]
+
     return all(
         is_same_type(resolve(arg, one.scope), resolve(other_arg, other.scope), depth + 1)
         for arg, other_arg in zip(args, other_args, strict=False)
@@ -167,6 +184,7 @@ def bind(hint: Any, owner: Any, name: str) -> Any:
 
 
 def _bindings_of(owner: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
+    """Yield a class and each of its bases, with the types that its variables stand for."""
     cls = get_origin(owner) or owner
     given = dict(zip(getattr(cls, "__parameters__", ()), get_args(owner), strict=False))
     yield cls, given
@@ -176,6 +194,7 @@ def _bindings_of(owner: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
 
 
 def _substitute(hint: Any, given: dict[Any, Any]) -> Any:
+    """Replace the type variables in an annotation with the types in `given`."""
     if isinstance(hint, TypeVar):
         return given.get(hint, hint)
     variables = getattr(hint, "__parameters__", ()) if given and get_origin(hint) else ()

@@ -45,7 +45,11 @@ IMMUTABLE: Final = frozenset(
 
 
 def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
-    """A function that makes an instance with exactly the given fields, as `copy` would."""
+    """Return a function that makes an instance with exactly the given fields, as `copy` would.
+
+    It bypasses `__init__` and validators where the class allows that. Returns None for a TypedDict,
+    whose dict of fields is the instance.
+    """
     names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
     if models.is_model(cls):
         return ModelMaker(cls, names, pydantic_internals.SLOTS).make
@@ -76,10 +80,16 @@ def _rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, A
     """An instance with exactly these fields, and the other attributes that its hook sets."""
     contents = Contents(fields)
     record = new_object(cls, fields)
+
+    # A hook may refuse a value that was valid when it was stored, such as a date that must lie
+    # ahead. The record must load all the same, or no write could repair it.
     try:
         hook(record)
-    except Exception as error:  # it checks new values, not stored ones
+
+    except Exception as error:
         warn_underived(cls, error)
+
+    # Undo the hook's edits inside the fields, and then its assignments to them.
     contents.restore(fields)
     has_derived = _may_refer(getattr(record, "__dict__", {}), fields)
     for name, value in fields.items():
@@ -95,8 +105,10 @@ def derive_private(model: Any) -> None:
     contents, other_contents = Contents(fields), Contents(others)
     try:
         model.model_post_init(None)
-    except Exception as error:  # it checks new values, not stored ones
+    except Exception as error:  # a stored model must load even if its hook refuses it
         warn_underived(type(model), error)
+
+    # Undo all else, except for copies of fields to which a private attribute may refer.
     contents.restore(fields)
     other_contents.restore(others)
     if _may_refer(models.private_of(model), {}):
@@ -109,7 +121,7 @@ def derive_private(model: Any) -> None:
 
 
 def _may_refer(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
-    """Whether an attribute that is no field could refer to one."""
+    """Whether `attributes` has a mutable object besides the `fields`, which might refer to one."""
     if len(attributes) > len(fields):
         for name, item in attributes.items():
             if type(item) not in IMMUTABLE and name not in fields:
@@ -120,7 +132,8 @@ def _may_refer(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
 def _may_stay(assigned: Any, loaded: Any) -> bool:
     """Whether the hook has only copied a field, as in `self.lines = list(self.lines)`.
 
-    Attributes that it has derived afterwards refer to the copy.
+    The copy must then stay in the record, because attributes that the hook has derived afterwards
+    refer to it.
     """
     if assigned is loaded or type(loaded) in IMMUTABLE or type(assigned) is not type(loaded):
         return False
@@ -141,7 +154,10 @@ def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
 
 
 def _refused_struct(cls: type, error: Exception) -> Any:
-    """An instance from the frame of a hook that has raised. The caller sets all its fields."""
+    """Recover the struct whose hook has raised `error`. The caller sets all its fields.
+
+    The constructor has returned nothing, but the traceback still holds the hook's `self`.
+    """
     for frame, _ in traceback.walk_tb(error.__traceback__):
         for value in frame.f_locals.values():
             if type(value) is cls:
@@ -150,7 +166,7 @@ def _refused_struct(cls: type, error: Exception) -> Any:
 
 
 class Contents:
-    """The contents of the containers and records in some fields, before a hook runs."""
+    """A backup of all containers and records in some fields, to undo a hook's edits in place."""
 
     def __init__(self, fields: dict[str, Any]) -> None:
         self._containers: list[tuple[Any, Any]] = []  # each with a shallow copy
@@ -162,7 +178,10 @@ class Contents:
                 self._opaque.append((name, copy.deepcopy(value)))
 
     def _save(self, value: Any) -> bool:
-        """Returns False if the value has a part that cannot be restored in place, like an array."""
+        """Back up a value and all its parts.
+
+        Returns False if it has a part that we cannot restore in place, such as a numpy array.
+        """
         is_known = True
         pending = [value]
         while pending:
@@ -171,6 +190,7 @@ class Contents:
             if kind in IMMUTABLE or id(part) in self._seen:
                 continue
             self._seen.add(id(part))
+
             if (names := attribute_fields(kind)) is not None:
                 fields = {}
                 for name in names:
@@ -178,7 +198,7 @@ class Contents:
                     if type(item) not in IMMUTABLE:
                         pending.append(item)
                 self._records.append((part, fields))
-                if type(kind) is not type and models.is_model(kind):  # it has a metaclass
+                if type(kind) is not type and models.is_model(kind):  # models have a metaclass
                     pending.extend([getattr(part, name) for name in models.OTHER_CONTENTS])
             elif isinstance(part, dict):
                 self._containers.append((part, dict(part)))

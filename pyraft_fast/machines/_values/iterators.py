@@ -1,8 +1,9 @@
-"""Reads the iterators in a value once, before any codec sees them.
+"""Replaces the iterators in a value with lists, before any codec sees them.
 
-A union tries several alternatives, and a write may both return a value and store it. Whoever came
-second would find an iterator empty. pydantic even turns a list into one, if a model declares an
-`Iterable`.
+An iterator can be read only once, but a value may be encoded several times: a union tries its
+alternatives, and a write may both return a value and store it. The second pass would find the
+iterator empty. This concerns even programs that pass lists, since pydantic turns a list into an
+iterator if a model declares an `Iterable`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""The forms of times, numbers and enums that msgspec alone would not bring back unchanged."""
+"""Helps the scalar codecs with the values that msgspec alone would refuse or change.
+
+- An instance of a subclass, such as numpy's float64, is copied to its standard class.
+- A datetime keeps its zone, which msgpack would replace with UTC.
+- A member of another version of an enum is translated by its name.
+- Equal decimals, such as 1.5 and 1.50, get one spelling for use as keys.
+
+Users' tests may run under freezegun, which replaces `datetime` and `date` in every module,
+including this one. `Real` holds the true classes.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +31,7 @@ def _copy_datetime(value: Any) -> Any:
 
 
 def real_class(hint: Any) -> Any:
-    """An annotation as it is meant, even if it was evaluated while time was frozen."""
+    """Return the true class for freezegun's `datetime` or `date`. Other hints stay as they are."""
     if hint is datetime:
         return Real.datetime
     return Real.date if hint is date else hint
@@ -51,7 +60,9 @@ def standard(value: Any) -> Any:
     if type(value) in STANDARD or isinstance(value, Enum):
         return value
     plain = _standard_copy(value)
-    return plain if type(plain) in STANDARD else value  # or else our caller would never be done
+
+    # A codec lowers our result again, and would recurse forever if the copy were no standard value.
+    return plain if type(plain) in STANDARD else value
 
 
 def _standard_copy(value: Any) -> Any:
@@ -60,12 +71,13 @@ def _standard_copy(value: Any) -> Any:
     for base, copy in STANDARD_COPIES.items():
         if isinstance(value, base):
             plain = copy(value)
-            is_equal = value == plain or plain != plain  # not for a time with nanoseconds
+            is_equal = value == plain or plain != plain  # a copy may lose nanoseconds
             return plain if is_equal and not _adds_data(value, base) else value
     return value
 
 
 def _adds_data(value: Any, base: type) -> bool:
+    """Whether an instance of a subclass has attributes, which a copy as `base` would lose."""
     if getattr(value, "__dict__", None):
         return True
     subclasses = [cls for cls in type(value).__mro__ if cls not in base.__mro__]
@@ -84,11 +96,16 @@ def has_named_zone(value: datetime) -> bool:
 
 
 def lower_datetime(value: datetime, purpose: Purpose) -> Any:
-    """A time with a zone. msgpack would move it to UTC."""
+    """Return the data of a datetime that has a zone, keeping as much of the zone as possible.
+
+    That is its name if the purpose allows it, and otherwise its offset. Keys are moved to UTC, so
+    that equal instants give equal keys.
+    """
     zone = value.tzinfo
     if purpose.has_zones and isinstance(zone, (ZoneInfo, MissingZone)) and zone.key:
         clock = value.replace(tzinfo=None) if purpose.is_legacy else value
         return zoned_text(clock, zone.key)
+
     offset = value.utcoffset()
     if purpose.is_key or not offset or offset.total_seconds() % 60:  # RFC 3339 has whole minutes
         return value.astimezone(timezone.utc)
@@ -117,18 +134,27 @@ def check_time(value: time) -> None:
 
 
 def own_member(value: Enum, classes: Iterable[Any]) -> Enum:
-    """Translate a member of another enum, by name if possible, since `auto()` may renumber it.
+    """Translate a member of another enum to one of the enums among `classes`.
 
-    Its value counts only if it was renamed: the enums are related, and the other lacks its name.
+    This happens when a migration stores `v1.State.PAID` in a field of type `v2.State`. Members are
+    stored by value, but `auto()` may have renumbered them, so we match by name.
+
+    Without such a match, `value` is returned, and will be read as the member that has its value.
+    That is right if the member was renamed. Otherwise we raise TypeError.
     """
     names = type(value).__members__
     for member in (m for cls in classes if issubclass(cls, Enum) for m in cls.__members__.values()):
         cls = type(member)
         if value.name in cls.__members__:
             return cast(Enum, cls[value.name])
+
+        # A combination such as READ | WRITE is translated flag by flag.
         if issubclass(cls, Flag) and value.name not in names and (parts := members_of(value)):
             bits = value.value - sum(part.value for part in parts)  # those without a name
             return cls(bits | sum(own_member(part, [cls]).value for part in parts))
+
+        # A rename is plausible if the other enum lacks our member's name, and the two enums share
+        # their own name or that of a member.
         is_related = cls.__name__ == type(value).__name__ or names.keys() & cls.__members__.keys()
         is_renamed = member.name not in names and (is_related or member == value)
         if member.value == value.value and not is_renamed:
@@ -144,7 +170,7 @@ def members_of(value: Enum) -> list[Any]:
 
 
 def without_zeros(value: Decimal) -> Decimal:
-    """The spelling that equal decimals share. `normalize` would round to 28 digits."""
+    """Strip trailing zeros, so that equal decimals look alike. `normalize` would also round."""
     sign, digits, exponent = value.as_tuple()
     if not isinstance(exponent, int):
         return value

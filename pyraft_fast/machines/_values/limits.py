@@ -35,6 +35,7 @@ def _matches(value: Any, pattern: Any) -> bool:
         return True
 
 
+# For each limit: its test of a value against the bound, and its text in an error.
 RULES: Final[dict[str, tuple[Callable[[Any, Any], Any], str]]] = {
     "gt": (operator.gt, "a value > {}"),
     "ge": (operator.ge, "a value >= {}"),
@@ -49,7 +50,11 @@ RULES: Final[dict[str, tuple[Callable[[Any, Any], Any], str]]] = {
 
 
 class Limit:
-    """One limit. With a `regex_engine`, pydantic judges it, and otherwise Python's operators."""
+    """One limit, such as `Limit("gt", 0)`.
+
+    If it is one of pydantic's, `regex_engine` is pydantic's setting of that name, and pydantic
+    judges the values. With None, Python's operators do.
+    """
 
     def __init__(self, name: str, bound: Any, regex_engine: str | None = None) -> None:
         self.name, self.bound, self._regex_engine = name, bound, regex_engine
@@ -68,7 +73,11 @@ class Limit:
         return value
 
     def _test_for(self, kind: type) -> Callable[[Any], Any]:
-        """pydantic sees only the standard class, so that none of the program's validators runs."""
+        """Build the function that tells whether a value of the class `kind` meets the limit.
+
+        pydantic is told only of the standard base class, so that none of the program's validators
+        runs.
+        """
         standard = next((cls for cls in LIMITED_CLASSES if issubclass(kind, cls)), None)
         if self._regex_engine is not None and standard is not None and self.name != "tz":
             import pydantic
@@ -76,6 +85,6 @@ class Limit:
 
             config: Any = {"regex_engine": self._regex_engine, "allow_inf_nan": True}
             hint: Any = Annotated[standard, pydantic.Field(**{self.name: self.bound})]
-            with suppress(pydantic_core.SchemaError):  # as for an int in a float with `gt=0.5`
+            with suppress(pydantic_core.SchemaError):  # it refuses `gt=0.5` for an int
                 return pydantic.TypeAdapter(hint, config=config).validator.isinstance_python
         return lambda value: self._operator(value, self.bound)

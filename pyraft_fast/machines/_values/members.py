@@ -1,4 +1,8 @@
-"""The codec of enums and literals whose values are not just texts or just whole numbers."""
+"""The codec of enums and literals whose values are not just texts or just whole numbers.
+
+msgspec refuses these, such as an enum of tax rates whose values are decimals. They have a fixed set
+of members, so we compute the data of each in advance, and look them up in both directions.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +39,7 @@ class Members(Custom):
             raise TypeError(f"{title_of(cls)} has no members")
 
     def _add(self, member: Any) -> None:
+        """Register a member. We write pydantic's spelling if there is one, and read both."""
         own = _data_of(member)
         written = own if self._former is None else self._former.written(member)
         for data in own, written:
@@ -71,11 +76,14 @@ class Members(Custom):
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None and self.is_optional:
             return self._by_json.get("null")  # a member may have that value
+
+        # Data may be lists or dicts, which have no hash, so they are looked up by their JSON.
         with suppress(KeyError, TypeError):
             return self._by_json[to_json(data)]
         if type(data) is str:  # a key, or a Redis client's word
             with suppress(KeyError, msgspec.DecodeError):
                 return self._by_json[to_json(from_json(data))]
+
         if self._former is None:
             raise msgspec.ValidationError(f"Invalid enum value {data!r:.100}")
         return self._former.lift(data, purpose)

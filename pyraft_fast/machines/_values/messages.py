@@ -1,4 +1,4 @@
-"""Types and their errors in the words of a Python programmer."""
+"""Rewords types and msgspec's errors for messages, in the terms of a Python programmer."""
 
 from __future__ import annotations
 
@@ -11,12 +11,16 @@ PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "obj
 
 
 def title_of(kind: Any) -> str:
-    """A type as a program writes it."""
+    """Return a type's name as a program writes it: `list[Order]` for `list[shop.Order]`."""
     return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(kind)).replace("NoneType", "None")
 
 
 def explained(error: BaseException) -> str:
-    """An error of msgspec, as in "expected int, got None in .amount"."""
+    """Return the text of an error, with Python's names in place of JSON's.
+
+    msgspec   Expected `int`, got `null` - at `$.amount`
+    result    expected int, got None in .amount
+    """
 
     def reworded(found: re.Match[str]) -> str:
         return " ".join(PYTHON_NAMES.get(word, word) for word in (found[1], *found[2].split()))
@@ -26,6 +30,6 @@ def explained(error: BaseException) -> str:
 
 
 def misfit(title: str, what: str, word: Any, error: Exception | None) -> CommandError:
-    """The error for an argument that parameter `what` does not take."""
+    """Build the error for an argument `word` that lacks the type `title` of parameter `what`."""
     detail = "" if error is None else f": {explained(error)}"
     return CommandError(f"{what} must be {title}, not {word!r:.100}{detail}")

@@ -1,4 +1,16 @@
-"""The codecs of pydantic's models and dataclasses."""
+"""The codecs of pydantic's models and dataclasses.
+
+They are stored field by field like any record, and loaded without validation. Arguments are
+validated, in one of two ways:
+
+- Raw input, such as a Redis client's JSON or a dict in place of a model, goes to pydantic, which
+  makes the instance.
+- A Python caller's instance has been through the validators already. We rebuild it as it was, and
+  run them on a copy. They may refuse it, but cannot add the tax to a price twice.
+
+A model's instance is recognized by the entry GIVEN in its data, which carries its
+`model_fields_set`.
+"""
 
 from __future__ import annotations
 
@@ -26,15 +38,13 @@ from pyraft_fast.machines._values.records import RecordField
 
 
 class PydanticCodec(RecordCodec):
-    """A pydantic dataclass.
-
-    pydantic reads what a Redis client has written. A Python caller's value has been through the
-    validators, so they run on a copy: they may refuse it, but do not double a price twice.
-    """
+    """The codec of a pydantic dataclass, and the base of that for models."""
 
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
         if purpose.is_shown and models.has_own_output(type(value)):
             return models.output_of(value)
+
+        # `Page(...)` may stand for the declared `Page[Order]`, which pydantic makes a subclass.
         generic = pydantic_internals.generic_origin_of(self.cls)
         if type(value) is generic:
             return self.lower_fields(value, purpose)
@@ -43,16 +53,24 @@ class PydanticCodec(RecordCodec):
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
+
+        # A dataclass has no GIVEN. Its data count as an instance if they have every field, or if
+        # they use stored names, which pydantic could not read.
         names = {field.stored_name for field, _ in self.fields if field.missing is msgspec.UNSET}
         is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
         if purpose.is_text or not is_instance:
             return self._validated(data)
+
         fields = purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)
         model = self.make(fields)
         models.check(model, fields)
         return model
 
     def _validated(self, data: Any) -> Any:
+        """Let pydantic make an instance from raw input. Raises ValidationError.
+
+        It knows neither a union's tag nor `Stored(missing=...)`, so we deal with those first.
+        """
         if isinstance(data, dict):
             data = {name: item for name, item in data.items() if name != TAG}
             for field, codec in self.fields:
@@ -78,6 +96,9 @@ class Model(PydanticCodec):
     def set_fields(self, fields: list[tuple[RecordField, Codec]]) -> None:
         super().set_fields(fields)
         self._extras = Anything()
+
+        # A placeholder is a default that only means "not given", and does not fit its field's type:
+        # pydantic's MISSING, or the None in `age: int = None`.
         infos = models.fields_of(self.cls)
         self._placeholders: dict[int, Any] = {}  # by the position of the field
         for at, (field, codec) in enumerate(self.fields):
@@ -96,7 +117,7 @@ class Model(PydanticCodec):
                 items[at] = msgspec.UNSET
 
     def takes_stored_names(self, purpose: Purpose) -> bool:
-        """pydantic reads a dict that a caller has sent in place of a model."""
+        """Never in a call: pydantic reads a dict in place of a model, and needs the own names."""
         return not purpose.is_call and super().takes_stored_names(purpose)
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
@@ -117,6 +138,7 @@ class Model(PydanticCodec):
         return model
 
     def lift_extras(self, model: Any, data: dict[str, Any]) -> Any:
+        """Do the steps of pydantic's constructor that remain once the fields are set."""
         config, fields = self.cls.model_config, vars(model)
         if config.get("use_enum_values"):
             fields.update({name: models.without_enum(field) for name, field in fields.items()})
@@ -124,11 +146,13 @@ class Model(PydanticCodec):
             known = (*fields, *self.stored_names.values(), TAG, GIVEN)
             extras = {key: data[key] for key in data if key not in known}
             object.__setattr__(model, EXTRA, extras)
+
         if GIVEN in data:
             model.model_fields_set.clear()
             own = {stored: name for name, stored in self.stored_names.items()}
             given = msgspec.convert(data[GIVEN], list[str])
             model.model_fields_set.update(own.get(name, name) for name in given)
+
         if pydantic_internals.has_post_init(self.cls):
             self.derive_private(model)
         return model

@@ -1,4 +1,9 @@
-"""Support for pydantic, which is imported only if a program uses it."""
+"""Support for pydantic, which is imported only if a program uses it.
+
+The first half answers questions about its classes, without importing it. The second half, from
+`validated` on, runs its validators and translates their errors. The hard case is `check`, which
+validates an instance that has been validated before.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +29,10 @@ STANDARD_TYPES: Final = {
     "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
     "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
 }  # fmt: skip
-OTHER_CONTENTS: Final = (EXTRA, FIELDS_SET)  # besides its fields
-OUTPUT_KEYS: Final = (  # of a core schema
+# The attributes in which a model keeps its extra fields, and the names of those that are set.
+OTHER_CONTENTS: Final = (EXTRA, FIELDS_SET)
+# The keys by which pydantic's core schema shows that a class customizes its output.
+OUTPUT_KEYS: Final = (
     "serialization",
     "serialization_exclude",
     "serialization_exclude_if",
@@ -90,7 +97,7 @@ def adapter(hint: Any) -> Any:
 
 
 def shared_adapter(hint: Any) -> Any:
-    """The same, made once for all its users. For a large type it takes a tenth of a second."""
+    """Like `adapter`, but cached, since one for a large type takes a tenth of a second."""
     try:
         hash(hint)
     except TypeError:
@@ -100,7 +107,7 @@ def shared_adapter(hint: Any) -> Any:
 
 @lru_cache(maxsize=256)
 def _shared_adapter(hint: Any, spelling: str) -> Any:
-    """The spelling tells unions in different orders apart, which are equal."""
+    """`spelling` is part of the cache's key, since `int | str` equals `str | int`."""
     return adapter(hint)
 
 
@@ -146,7 +153,7 @@ def without_enum(value: Any) -> Any:
 
 
 def has_only_fields(cls: Any) -> bool:
-    """Whether the values of its fields' types make a complete model."""
+    """Whether a model is complete once its fields are set, with nothing to add or convert."""
     config = cls.model_config
     is_special = config.get("extra") == "allow" or config.get("use_enum_values")
     return not (is_special or pydantic_internals.has_post_init(cls))
@@ -209,13 +216,15 @@ def check(value: Any, fields: dict[str, Any]) -> None:
     passes if pydantic can read what it writes for it, as Python objects or as JSON.
     """
     cls, infos = type(value), fields_of(type(value))
+
     # pydantic does not validate a default, and a validator may ask which fields are set.
     defaults = {name for name in infos.keys() & fields if is_default(infos[name], fields[name])}
     unset = defaults - getattr(value, FIELDS_SET, set())
     try:
         _validate(cls, fields, unset)
     except Exception as error:
-        # In a model that was stored, the defaults count as set too.
+        # In a model that was loaded from the state, all fields count as set. So try again without
+        # any that have their default, and then with the failing ones as pydantic writes them.
         with suppress(Exception):
             return _validate(cls, fields, defaults)
         with suppress(Exception):
@@ -223,7 +232,8 @@ def check(value: Any, fields: dict[str, Any]) -> None:
         try:
             return _validate(cls, fields | _as_written(value, error, "json"), defaults)
         except msgspec.ValidationError:
-            if not isinstance(error, msgspec.ValidationError):  # only this attempt got a verdict
+            # If a validator crashed the first time, this proper refusal is the better error.
+            if not isinstance(error, msgspec.ValidationError):
                 raise
         except Exception:  # the first error says more
             pass
@@ -251,9 +261,8 @@ def private_of(model: Any) -> dict[str, Any]:
 def has_own_hook(cls: Any) -> bool:
     """Whether a program has written a model's `model_post_init`. pydantic adds and wraps some."""
     hook = inspect.unwrap(cls.model_post_init)
-    while (
-        getattr(hook, "__name__", "") == "wrapped_model_post_init"
-    ):  # pydantic 2.10 does not mark its wrapper
+    # pydantic 2.10 does not mark its wrapper, so `unwrap` stops there.
+    while getattr(hook, "__name__", "") == "wrapped_model_post_init":
         hook = inspect.getclosurevars(hook).nonlocals["original_model_post_init"]
     return bool(hook.__module__.partition(".")[0] != "pydantic")
 
@@ -281,7 +290,7 @@ def _with_secrets(data: Any, value: Any) -> Any:
 
 
 def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
-    """What pydantic writes for the fields that an error names, or else for all."""
+    """Serialize the fields that a validation error names, or all if it names none."""
     serializer = pydantic_internals.serializer_of(value)
     write = partial(serializer.to_python, value, by_alias=False, round_trip=True, warnings=False)
     written = write()
@@ -289,19 +298,24 @@ def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
         written = _with_secrets(write(mode="json"), written)
     if is_root(type(value)):
         return {"root": written}
+
+    # `called` has raised `error` while it handled pydantic's, which lists the fields.
     problems: Any = getattr(error.__context__, "errors", list)()
     names = {problem["loc"][0] for problem in problems if problem["loc"]} & written.keys()
     return {name: written[name] for name in names or written}
 
 
 def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
+    """Validate a copy of the fields that are not `omitted`, and discard the result."""
     if not is_root(cls):
         fields = {name: field for name, field in fields.items() if name not in omitted}
     validate = partial(pydantic_internals.validator_of(cls).validate_python, strict=False)
+
     version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
     if version < BY_NAME_VERSION:
         called(validate, _input(cls, _by_alias(cls, fields)))
         return
+
     try:
         called(partial(validate, by_name=True, by_alias=False), _input(cls, fields))
     except Exception:

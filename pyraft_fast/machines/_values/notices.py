@@ -1,4 +1,8 @@
-"""Warnings about values that released programs may rely on, so that they cannot be refused."""
+"""Warnings about values that lose something when they are stored or sent.
+
+We cannot refuse these values, because existing programs may rely on them. The same loss tends to
+recur in every call, so each warning is logged once for its class or field.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +15,7 @@ from pyraft_fast._output.loggers import get_logger
 logger = get_logger(__name__)
 
 UNDECLARED_MAX: Final = 8  # warnings for one class, since a dict in its place may have any keys
+# These remember the warnings that were logged. They are weak, so that they keep no class alive.
 _UNDECLARED: Final[WeakKeyDictionary[Any, set[Any]]] = WeakKeyDictionary()
 _CONVERTED: Final[WeakKeyDictionary[type, WeakSet[type]]] = WeakKeyDictionary()
 _UNDERIVED: Final[WeakSet[Any]] = WeakSet()
@@ -38,7 +43,10 @@ def place_of(cls: Any, field: str) -> Place:
 
 
 def warn_undeclared(cls: Any, name: Any, verb: str = "stored") -> None:
-    """Report an attribute that is left behind. Programs may rely on a type to strip it."""
+    """Report an attribute that is dropped because its class has no such field.
+
+    That may be intended, as when a return type leaves out a password.
+    """
     reported = _UNDECLARED.setdefault(cls, set())
     if name not in reported and len(reported) < UNDECLARED_MAX:
         reported.add(name)
@@ -65,7 +73,10 @@ def are_namesakes(one: type, other: type) -> bool:
 
 
 def warn_underived(cls: Any, error: Exception) -> None:
-    """Report a hook that has raised. Nobody could repair the record if it could not be loaded."""
+    """Report a hook that has raised while a stored record was loaded.
+
+    The load goes on, since no write could repair a record that cannot be loaded.
+    """
     if cls not in _UNDERIVED:
         _UNDERIVED.add(cls)
         logger.warning(
@@ -78,7 +89,10 @@ def warn_underived(cls: Any, error: Exception) -> None:
 
 @cache
 def warn_unconverted(cls: Any) -> None:
-    """Report converters that do not run. A program's clients may send converted values."""
+    """Report that the converters of an attrs class do not run on a Redis client's argument.
+
+    Running them could convert twice, since existing clients may send converted values.
+    """
     if any(field.converter for field in getattr(cls, "__attrs_attrs__", ())):
         logger.warning(
             "a Redis client has sent a %s, for which the converters of attrs do not run: it must "
@@ -89,7 +103,7 @@ def warn_unconverted(cls: Any) -> None:
 
 @cache
 def warn_lacking(name: str) -> None:
-    """Report an answer without a field. A client may be upgraded before it is ever stored."""
+    """Report an answer that lacks a field, as when the caller is newer than the node."""
     logger.warning(
         "an answer lacks the field %r, which gets its default. If the node runs an older release "
         "than this caller, the stored value may differ, and saving the record would overwrite it: "
@@ -104,7 +118,7 @@ def warn_used_up(place: Place, kind: str) -> None:
 
 
 def warn_unchecked_records(place: Place, declared: str) -> None:
-    """Report records whose fields the catalog does not list."""
+    """Report records inside a type that pydantic stores, whose changes no schema can detect."""
     place.warn_once(
         "%s is stored as pydantic's JSON, so a release that changes its records is not checked, "
         "and Stored has no effect: a renamed field would read as its default, and records in a "

@@ -5,6 +5,16 @@ has a path for each place where it is used, except inside itself.
 
 Ten classes that contain each other would have millions of paths. So in a type with more than
 PATHS_MAX, each class has only one, its *home*: the shortest path that leads to it.
+
+Stored schemas use paths to compare releases, and a program uses them in `drops` to delete a removed
+field. The catalog also keeps *labels*, a second spelling that tells the alternatives of a union
+apart:
+
+                               path          label
+    pet: Cat | Dog             .pet.name     .pet(Dog).name
+    at: Point, a named tuple   .at[0].x      .at.x
+
+With `is_former`, a function lists the paths as release 0.8 does.
 """
 
 from __future__ import annotations
@@ -28,7 +38,8 @@ from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.revised import Revised
 
-# Catalogs depend on these two. Release 0.8 listed all paths, as far as it could ever get.
+# Stored catalogs depend on these two. Release 0.8 has no homes, so its limit is beyond any type
+# whose paths it could list.
 PATHS_MAX: Final = 10_000
 FORMER_PATHS_MAX: Final = 2_000_000
 
@@ -71,9 +82,12 @@ def steps_of(codec: Codec) -> list[Step]:
 
 @lru_cache(maxsize=1024)
 def homes_in(root: Codec, is_former: bool = False) -> dict[Codec, Step]:
-    """The way to the home of each record, or nothing if a type has few enough paths."""
+    """Return the home of each record, as one step from the root. Empty if the paths are few."""
     if not _has_more_paths(root, FORMER_PATHS_MAX if is_former else PATHS_MAX):
         return {}
+
+    # Search the shortest paths first, with ties in alphabetical order. The serial number keeps the
+    # heap from comparing codecs.
     homes: dict[Codec, Step] = {}
     serials = count()
     pending = [(0, "", "", next(serials), root)]
@@ -92,6 +106,7 @@ def homes_in(root: Codec, is_former: bool = False) -> dict[Codec, Step]:
 
 
 def _has_more_paths(root: Codec, limit: int) -> bool:
+    """Whether a type has more than `limit` paths. It stops counting there."""
     children = cache(lambda codec: [*codec.children()])
     pending: list[tuple[Codec, frozenset[Codec]]] = [(root, frozenset())]
     while pending and limit >= 0:
@@ -104,7 +119,11 @@ def _has_more_paths(root: Codec, limit: int) -> bool:
 
 
 class Unfolding:
-    """Says where one pass through a type lists the fields of each record."""
+    """Decides where one walk through a type descends into the fields of a record.
+
+    Usually that is everywhere except inside the record itself. If the type has homes, it is only at
+    the record's home, and `numbers` has a number by which other places can refer to it.
+    """
 
     def __init__(self, root: Codec, is_former: bool) -> None:
         self._unlisted = dict(homes_in(root, is_former))
@@ -121,7 +140,7 @@ class Unfolding:
 
 
 def places_in(root: Codec, is_former: bool = False) -> Iterator[tuple[str, Codec, bool]]:
-    """The parts of a type with their labels. The flag is False for a record listed elsewhere."""
+    """Yield the label and codec of each part, and whether the walk descends into it."""
     unfolding = Unfolding(root, is_former)
     pending: list[tuple[str, Codec, tuple[Codec, ...]]] = [("", root, ())]
     while pending:
@@ -138,14 +157,21 @@ def places_in(root: Codec, is_former: bool = False) -> Iterator[tuple[str, Codec
 
 
 def spellings_of(root: Codec, given: str) -> dict[str, bool]:
-    """The proper paths of a field that a program names. It may leave out a NamedTuple's positions.
+    """Find the full paths that an entry of `drops` may mean, and whether each is valid.
 
-    The flag is False if `given` leads into a class that it is inside of, and so names nothing.
+    The field itself has been removed, so we follow `given` only up to its record. A program may
+    leave out positions, and write ".at.x" for ".at[0].x".
+
+    A path is invalid if it enters a class from inside that class. If comments have replies that are
+    comments, ".replies[].spam" gives {".spam": False}, so the caller can suggest the right path.
     """
     way, _, name = given.rpartition(".")
     homes = homes_in(root)
     found: dict[str, bool] = {}
     seen = set()
+
+    # Each entry has a codec, the text that is left to follow, the full path so far, the paths of
+    # the records around it, and whether it is still valid.
     pending: list[tuple[Codec, str, str, dict[Codec, str], bool]] = [(root, way, "", {}, True)]
     while pending:
         codec, rest, path, outer, is_proper = pending.pop()
@@ -156,6 +182,7 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
         if (codec, rest, path, is_proper) in seen:
             continue
         seen.add((codec, rest, path, is_proper))
+
         if isinstance(codec, RecordCodec):
             outer = outer | {codec: path}
             if not rest:
@@ -163,7 +190,9 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
         for step in steps_of(codec):
             for text in filter(rest.startswith, {step.path, step.path and step.label}):
                 pending.append((step.codec, rest[len(text) :], path + step.path, outer, is_proper))
-    # The path may also lead to a class whose home is elsewhere, and whose field is not meant.
+
+    # An exact match wins. In a union, the text may also lead to a class whose home is elsewhere,
+    # and whose field is not meant.
     return {given: True} if found.get(given) else found
 
 

@@ -1,4 +1,8 @@
-"""Plain data: None, numbers, strings, bytes, and lists and dicts of these."""
+"""Converts plain data to and from msgpack and JSON, without regard to any annotation.
+
+Plain data are None, numbers, strings, bytes, and lists and dicts of these. They are stored as
+msgpack. JSON is for Redis clients, and for keys that have parts, since a key is stored as text.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +19,19 @@ from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.models import has_own_output, is_model, output_of
 from pyraft_fast.machines._values.table import Table
 
-KEPT: Final = (bytes,)  # besides None, numbers and texts, which are plain anyway
+# The classes that `plain` leaves alone. msgspec would turn bytes into base64.
+KEPT: Final = (bytes,)
 SEQUENCES: Final = (list, tuple)
-# JSON has no words for these. Earlier releases refuse such numbers, rather than misread them.
+# JSON has no infinity or NaN, so we write numbers that are out of range. Earlier releases refuse
+# those, rather than misread them.
 UNBOUNDED: Final = {"inf": b"1e999", "-inf": b"-1e999", "nan": b"1e9999"}
 
 
 def as_container(value: Any) -> Any:
-    """Encode a table that a command stores or returns as a whole, or a value of type Any."""
+    """Turn an object that msgspec cannot encode into a dict or a list. Raises TypeError.
+
+    msgspec calls this for a table that is stored or returned as a whole, or for a model in `Any`.
+    """
     if isinstance(value, Table):
         return value.copy()
     if is_model(type(value)):
@@ -33,7 +42,7 @@ def as_container(value: Any) -> Any:
 
 
 def as_output(value: Any) -> Any:
-    """The same for Redis clients, who see a model as pydantic writes it."""
+    """Like `as_container`, for Redis clients, who see a model as pydantic writes it."""
     return output_of(value) if has_own_output(type(value)) else as_container(value)
 
 
@@ -70,6 +79,8 @@ def encode_as_answer(data: Any) -> bytes:
 def to_json(data: Any) -> str:
     """Plain data as JSON, from which `from_json` also gets infinity and NaN back."""
     text = msgspec.json.encode(data)
+
+    # msgspec writes infinity and NaN as null, so only such a text needs the slow pass.
     if b"null" in text:
         text = msgspec.json.encode(_with_unbounded(data))
     return text.decode()
@@ -89,6 +100,7 @@ def _float(text: str) -> float:
 
 
 def _number(text: str) -> float | Decimal:
+    """Read a JSON number as a float, or as a Decimal if a float would change its spelling."""
     number = _float(text)
     return Decimal(text) if math.isfinite(number) and repr(number) != text else number
 
@@ -99,7 +111,7 @@ from_exact_json: Final = msgspec.json.Decoder(float_hook=_number).decode
 
 
 def rank(data: Any) -> tuple[str, Any]:
-    """A total order for the elements of sets, which is the natural order where there is one."""
+    """Return a sort key that orders any data, so that a set is always stored in one order."""
     if isinstance(data, Enum):
         return rank(data.value)
     if isinstance(data, list | tuple | dict):
@@ -110,5 +122,9 @@ def rank(data: Any) -> tuple[str, Any]:
 
 
 def descend(function: Callable[[Any, Any], Any], value: Any, purpose: Any) -> Any:
-    """Call compiled code through the interpreter, which stops a value that contains itself."""
+    """Call `function(value, purpose)` through a Python frame.
+
+    Compiled codecs call each other without a recursion limit, so a value that contains itself would
+    crash the process. This module is not compiled, so it raises RecursionError instead.
+    """
     return function(value, purpose)

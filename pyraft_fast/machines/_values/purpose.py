@@ -1,4 +1,9 @@
-"""The rules of one pass of a codec. The state, arguments and answers differ only in these."""
+"""The options for one pass of a codec over a value.
+
+The same codecs serve the state, arguments and answers, but the rules differ. For example, a
+constraint is checked when a value is stored, and not when it is loaded. A `Purpose` holds such
+rules as flags, and the constants below name the combinations in use.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +11,7 @@ from typing import Any, Final
 
 
 class Purpose:
-    """The rules of a pass, and what `lift` has noticed.
+    """The rules of a pass, and its *notes*: the facts that `lift` has noticed about the data.
 
     The constants below serve all threads, and take no notes. To read notes, use a `noting` copy.
     """
@@ -17,20 +22,21 @@ class Purpose:
         self.is_strict = "strict" in rules  # types must fit
         self.has_limits = "limits" in rules  # constraints must hold
         self.has_zones = "zones" in rules  # times keep the names of their zones
-        self.has_folds = self.has_zones and "no folds" not in rules  # see `_zoned_times`
+        self.has_folds = self.has_zones and "no folds" not in rules  # and their `fold`
         self.is_key = "key" in rules  # equal values get the same spelling
         self.is_call = "call" in rules  # the data are words of a command
         self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
         self.is_text = "text" in rules  # from a Redis client, so no hook has run yet
-        self.is_answer = "answer" in rules
+        self.is_answer = "answer" in rules  # the data are a command's result
         self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
         self.is_returned = "returned" in rules  # to a Python caller, who expects the same value
         self.is_local = "local" in rules  # to a caller in this process, who can share leaves
         self.is_converted = "converted" in rules  # parts of the value may be data already
         self.is_probe = "probe" in rules  # it ends before the first default factory would run
         self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
-        # It reports types that need care, unless it only tries an alternative of a union.
+        # Losses are logged, unless the pass only tries out an alternative of a union.
         self.warns = (self.is_strict or self.is_call) and "trial" not in rules
+
         self.carrier: Any = None  # the `UnknownFields` that are told of each record
         self.takes_notes = "notes" in rules
         self.lacks_default = False  # a field was missing, and got its default
@@ -40,13 +46,16 @@ class Purpose:
         self._substitutes: dict[Purpose, Purpose] = {}
 
     def noting(self, carrier: Any = None) -> Purpose:
-        """A copy that takes notes, for one thread at a time."""
+        """Return a copy that takes notes. Only one thread may use it at a time."""
         purpose = Purpose(*self.rules, "notes")
         purpose.carrier = carrier
         return purpose
 
     def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
-        """Call `lift(data, other)`, and note here whether it has met unknown fields."""
+        """Call `lift(data, other)`, to lift a part of a value under other rules.
+
+        If that meets unknown fields, it is noted in this purpose.
+        """
         if not self.takes_notes:
             return lift(data, other)
         if other not in self._substitutes:
@@ -58,24 +67,38 @@ class Purpose:
         return value
 
 
-ENCODE: Final = Purpose("stored", "zones")  # and fetch
+# The state. ENCODE loads values, and encodes them leniently. STORE also checks their types, and
+# STORE_LIMITED their constraints.
+ENCODE: Final = Purpose("stored", "zones")
 STORE: Final = Purpose("stored", "zones", "strict")
 STORE_LIMITED: Final = Purpose("stored", "zones", "strict", "limits")
 LEGACY_ENCODE: Final = Purpose(*ENCODE.rules, "legacy")
 LEGACY_STORE: Final = Purpose(*STORE.rules, "legacy")
 LEGACY_STORE_LIMITED: Final = Purpose(*STORE_LIMITED.rules, "legacy")
+
+# A union tries whether one of its alternatives can store a value.
 TRIAL: Final = Purpose(*STORE.rules, "trial")
 LEGACY_TRIAL: Final = Purpose(*LEGACY_STORE.rules, "trial")
+
 KEY: Final = Purpose("key")
+
+# Sending arguments. The second keeps only the offsets of time zones. The third is for the arguments
+# of a timer that a migration has converted.
 CALL: Final = Purpose("call", "zones")
 CALL_WITH_OFFSETS: Final = Purpose("call")
 CONVERTED_CALL: Final = Purpose("call", "zones", "converted")
+
+# Reading the arguments of a Python caller, and of a Redis client, when the command runs.
 ARGUMENT: Final = Purpose("call", "argument")
 TEXT: Final = Purpose("call", "argument", "text")
-# The same before the log, and inside a value that pydantic checks as a whole.
+# Reading them when they first arrive, which also checks their constraints.
 NEW_ARGUMENT: Final = Purpose("call", "argument", "zones", "limits")
 NEW_TEXT: Final = Purpose("call", "argument", "zones", "limits", "text")
+# Reading the parts of an argument that pydantic checks as a whole.
 INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
+
+# Answers. RETURN is for Python callers, HAND_OVER for those in this process, and SHOW for Redis
+# clients. Indexes use the bare ANSWER, to order pydantic's types by their text.
 ANSWER: Final = Purpose("answer")
 RETURN: Final = Purpose("answer", "zones", "returned")
 RECEIVE: Final = Purpose("answer", "zones", "stored")  # an answer in its stored form

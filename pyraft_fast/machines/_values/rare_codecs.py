@@ -1,4 +1,10 @@
-"""The codecs of containers and unions that msgspec does not know."""
+"""The codecs of containers and unions that msgspec does not know.
+
+These are deques, counters, defaultdicts, sets of untyped elements, aliases that contain themselves,
+and unions such as `UUID | str`. Each needs more than its items to come back as it was: a `maxlen`,
+a factory, or the name of its alternative. The codec stores that, or derives it from the type, or
+refuses the value.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +34,14 @@ from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_TRIAL, TRIAL, Purpose
 
 MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
-# The tag of a union inside a union. Release 0.8 took it from Python, which changed it in 3.14.
+# A union inside a union is tagged with the name of its Python type, which 3.14 has changed from
+# "UnionType" to "Union". Release 0.8 may have stored either, so we read both.
 UNION: Final = "Union"
 FORMER_UNION: Final = "UnionType"
 
 
 class Deque(ItemsCodec):
-    """A deque. Answers to Redis clients leave out its `maxlen`."""
+    """A deque. A bounded one is stored as `[{"@maxlen": 3}, ...]`; Redis clients get the items."""
 
     def __init__(self, item: Codec) -> None:
         super().__init__(deque, item)
@@ -56,7 +63,7 @@ class Deque(ItemsCodec):
 
 
 class CheckedDeque(Deque):
-    """Refuses a first element that would be read as the `maxlen`."""
+    """A deque that refuses a first element that would be mistaken for the `maxlen`."""
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items = super().lower(value, purpose)
@@ -69,7 +76,11 @@ class CheckedDeque(Deque):
 
 
 class UntypedSet(ItemsCodec):
-    """A set with `Any` in its type. Its tuples cannot come back as lists, as they do elsewhere."""
+    """A set with `Any` in its type.
+
+    A tuple in `Any` usually comes back as a list, which a set cannot hold. So we read arrays as
+    tuples here, and refuse elements that would still have no hash.
+    """
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items = ItemsCodec.lower(self, value, purpose)
@@ -88,7 +99,10 @@ class UntypedSet(ItemsCodec):
 
 
 def _with_tuples(data: Any) -> Any:
-    """Dicts stay as they are: a record may have a real list in a field that it does not hash."""
+    """Turn nested lists into tuples.
+
+    Dicts stay as they are, since a record may have a real list in a field that it does not hash.
+    """
     if isinstance(data, list | tuple):
         return tuple(map(_with_tuples, data))
     return data
@@ -133,6 +147,7 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
         return partial(defaultdict, codec.factory)
     if isinstance(codec, MapCodec):
         return Counter if isinstance(codec, Counts) else dict
+
     cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)
     if cls in records.CONSTANT_FACTORIES or (
         models.is_record(cls) and not any(slot.is_required for slot in records.slots_of(cls))
@@ -142,7 +157,11 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
 
 
 class Backlink(Codec):
-    """An alias inside itself. It stands for the type that is `distance` annotations further out."""
+    """Stands for an alias inside itself, such as the inner one in `Json = int | list["Json"]`.
+
+    It passes values on to `target`, the codec that is `distance` annotations further out. That is
+    not among its `children`, so a walk through the graph ends here.
+    """
 
     def __init__(self, distance: int) -> None:
         super().__init__()
@@ -158,7 +177,7 @@ class Backlink(Codec):
 
 
 def respelled(tag: str) -> str:
-    """The other tag that a union inside a union may have. Other tags stay as they are."""
+    """Swap the tags "Union" and "UnionType", keeping any "+" that makes a tag unique."""
     name = tag.rstrip("+")
     return {UNION: FORMER_UNION, FORMER_UNION: UNION}.get(name, name) + tag[len(name) :]
 
@@ -166,8 +185,13 @@ def respelled(tag: str) -> str:
 class Tagged(Choice):
     """A union whose alternatives look alike once they are stored, such as `UUID | str`.
 
-    A value becomes a pair like ("UUID", "0b1c..."). Redis clients use only its second half.
-    `sent_as` has the names that differ in arguments and answers, whose reader may run release 0.8.
+    A value becomes a pair of its alternative's name and its data, like ("UUID", "0b1c..."). A
+    value's class cannot tell `list[UUID]` from `list[str]`, so we try a round trip through each
+    alternative, and take the one that loses least.
+
+    Redis clients send and get only the data. None needs no tag: with `is_optional`, its codec is
+    the last of `members`. `sent_as` has the tags to use in arguments and answers, whose reader may
+    run release 0.8.
     """
 
     def __init__(
@@ -186,10 +210,13 @@ class Tagged(Choice):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and not self.tags_none():
             return self.members[-1].lower(None, purpose)
+
+        # A migration may pass on a timer's stored argument, which is a pair already.
         if purpose.is_converted and type(value) is list:
             match value:
                 case [str(name), _] if name in self._readable:
                     return self._readable[name].lower(value, purpose)
+
         name = self._best_name(value, LEGACY_TRIAL if purpose.is_legacy else TRIAL)
         data = self.alternatives[name].lower(value, purpose)
         if purpose.is_shown:
@@ -202,7 +229,12 @@ class Tagged(Choice):
         return not is_optional and any(map(_takes_none, self.alternatives.values()))
 
     def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
-        """How badly an alternative gives a value back. If none is exact, least should be lost."""
+        """Score how badly `back` reproduces `value`. Lower is better, and all zeros is exact.
+
+        The parts of the score, from the worst down, say whether the value's own class has changed,
+        whether a record or enum inside it has, whether the two are unequal, in how many places, and
+        whether a record has become one with another name.
+        """
         has_other_class, is_unequal = type(back) is not type(value), back != value
         if not (is_unequal or self.rival_classes):
             return has_other_class, False, False, 0, False
@@ -233,7 +265,7 @@ class Tagged(Choice):
         return classes if len(classes) > 1 else set()
 
     def _best_name(self, value: Any, strictly: Purpose) -> str:
-        """The alternative that gives a value back: with its class if possible, or else equal."""
+        """Return the alternative with the best round trip. Raises TypeError if none fits."""
         flaws: dict[str, tuple[int, ...]] = {}
         # `str` comes last for other values, because it takes most of them as text.
         last = "" if isinstance(value, str) else "str"
@@ -244,26 +276,35 @@ class Tagged(Choice):
                 flaws[name] = self.flaws(value, back)
                 if not any(flaws[name]):
                     break
+
         if not flaws:
             raise TypeError(f"expected {' | '.join(self._pairs)}, got {type(value).__name__}")
         return min(flaws, key=flaws.__getitem__)
 
     def may_lack_tag(self, data: Any, purpose: Purpose) -> bool:
-        """A newer release's stored ("date", "2027-05-01") must not pass for a `list[str]`."""
+        """Whether data that match no tag may be tried as the bare data of an alternative.
+
+        A stored pair may not. If a newer release has added `date` to the union, its ("date",
+        "2027-05-01") must not pass for a `list[str]`.
+        """
         is_tagged = purpose.is_stored and not purpose.is_answer and _is_pair(data)
         return not (purpose.is_strict or is_tagged)
 
     def member(self, data: Any) -> Codec:
+        """Return the codec for the tag in the data, or the last member if no tag matches."""
         return self._readable.get(data[0] if _is_pair(data) else "", self.members[-1])
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None:
             return self.members[-1].lift(data, purpose)
+
         if not purpose.is_text:
             with contextlib.suppress(ValidationError):
                 pair = self.member(data).lift(data, purpose)
                 if pair[0] in self._readable:
                     return pair[1]
+
+        # The data have no tag, as from a Redis client. Try them as each alternative.
         readings = []
         if self.may_lack_tag(data, purpose):
             for codec in self.alternatives.values():
@@ -271,6 +312,7 @@ class Tagged(Choice):
                     readings.append(codec.lift(data, purpose))
         if not readings:
             raise ValidationError(f"Expected `{' | '.join(self._pairs)}`")
+
         if not purpose.is_text and type(data) in map(type, readings):
             return data  # a Python string stays one
         return readings[0] if purpose.is_legacy else _fullest(readings, data)
@@ -290,10 +332,10 @@ def _takes_none(codec: Codec) -> bool:
 
 
 def _fullest(readings: list[Any], data: Any) -> Any:
-    """The first reading of untagged data, unless it loses what another one keeps.
+    """Choose among the values that the alternatives have made of untagged data.
 
-    A reading may differ from the data without loss, as a UUID does from its text. So the two
-    types that accept data which are not theirs are named here.
+    The first one wins, unless it has lost something. Comparing it with the data cannot show that,
+    since a UUID differs from its text without any loss. So we check the two known cases.
     """
     first = readings[0]
     if type(first) is dict:  # a TypedDict leaves out the keys that it does not declare

@@ -1,8 +1,11 @@
 """Reads a value back right after it was encoded, and warns if it has changed.
 
-It only warns, so it changes nothing that is stored. That allows a node in production to check a
-sample. The test cluster and `dev` check every value. Messages never show a value, which may be a
-secret.
+Some losses raise no error. A tuple in an `Any` field comes back as a list, and an attribute that is
+not a field is gone. The programmer should learn of that before it causes a bug.
+
+The check only warns, and never changes what is stored. So a node in production can save time by
+checking a sample, while the test cluster and `pyraft-fast dev` check every value. Messages never
+show a value, which may be a secret.
 """
 
 from __future__ import annotations
@@ -17,8 +20,10 @@ from pyraft_fast._output.development import is_under_dev
 from pyraft_fast.machines._values import models, notices, records
 from pyraft_fast.machines._values.differences import ABSENT, Change, Comparison, Difference
 
-FIRST_VALUES: Final = 64  # of each declared type, which are all checked
-SAMPLE_STRIDE: Final = 509  # a prime, so that no regular pattern of calls hides one of them
+# For each declared type, we check this many values, and then one in every SAMPLE_STRIDE. That is a
+# prime, so that a regular pattern of calls does not always skip the same kind of value.
+FIRST_VALUES: Final = 64
+SAMPLE_STRIDE: Final = 509
 EARLIER_VALUES_MAX: Final = 1000  # comparisons for telling stale attributes from changed ones
 PLAIN: Final = (list, dict, str, int)
 
@@ -32,7 +37,10 @@ class Way(Enum):
 
 
 class ReadBack:
-    """Checks the values of one declared type. With `has_iterables`, it promises only items."""
+    """Checks the values of the type that is declared at `place`.
+
+    If that type `has_iterables`, an argument or answer may arrive as a list without a warning.
+    """
 
     checks_all = is_under_dev()  # for the whole process
 
@@ -59,6 +67,7 @@ class ReadBack:
                     type(error).__name__,
                 )
             return
+
         with suppress(Exception):  # a program's `__eq__` may raise
             comparison = Comparison(value, back, counts_set=way is Way.ARGUMENT)
             derived = []
@@ -67,21 +76,29 @@ class ReadBack:
                     derived.append(difference)
                 elif not self._is_expected(way, difference):
                     self._warn(way, difference)
+
+            # A hook sets these attributes anew at each load, so a difference need not be a loss.
+            # The earlier value is compared with itself only to collect its attributes as they were
+            # loaded.
             if derived:
                 earlier = None if before is None else Comparison(read(before), read(before))
                 for difference in _changed_by_program(derived, comparison, earlier):
                     self._warn(way, difference)
 
     def _is_expected(self, way: Way, difference: Difference) -> bool:
-        """Whether the program asks for this conversion by passing or returning such a value."""
+        """Whether a change of class in an argument or answer is intended, and needs no warning."""
         change, _, given, back = difference
         if change is not Change.CLASS or way is Way.STATE:
             return False
-        if type(given) in (str, int) and type(back) is not float:  # as a Redis client writes it
+
+        # A caller may pass a UUID, for example, as the text that a Redis client would send.
+        if type(given) in (str, int) and type(back) is not float:
             return True
+
+        # A method may return any mapping for a dict, and `return a, b` for a list.
         if type(back) is not list:
             return way is Way.ANSWER and isinstance(given, Mapping)
-        return self._has_iterables or (way is Way.ANSWER and type(given) is tuple)  # `return a, b`
+        return self._has_iterables or (way is Way.ANSWER and type(given) is tuple)
 
     def _warn(self, way: Way, difference: Difference) -> None:
         change, owner, given, _ = difference
@@ -93,7 +110,7 @@ class ReadBack:
 
 
 def _is_derived(difference: Difference) -> bool:
-    """Whether it concerns an attribute that a hook sets at each load."""
+    """Whether a difference is in an attribute that a hook sets at each load."""
     change, owner, _, back = difference
     if change is not Change.ATTRIBUTE or owner is None or back is ABSENT:
         return False
@@ -106,10 +123,13 @@ def _is_derived(difference: Difference) -> bool:
 def _changed_by_program(
     derived: list[Difference], comparison: Comparison, earlier: Comparison | None
 ) -> Iterable[Difference]:
-    """Leave out the attributes that are merely stale, like a `total` after a line was added.
+    """Yield the derived attributes that the program has changed itself, and so will lose.
 
-    Those are still as the hook set them at the load. A new record has had no load, so there we
-    report only what the hook starts empty, like a history.
+    Suppose a hook sets `self.total`, and a write adds a line. `total` now differs from what the
+    next load computes, but it is merely stale: it still equals its `earlier` value.
+
+    A new record has no earlier value. There, and when the comparisons grow too many, we report only
+    attributes that the hook leaves empty, such as `self.history = []`.
     """
     budget = EARLIER_VALUES_MAX
     for difference in derived:
@@ -142,6 +162,8 @@ def _message(difference: Difference) -> tuple[Any, ...]:
             return ("other fields count as set when it arrives: send what model_dump gives",)
         case Change.VALUE:
             return "a %s comes back with another value: declare a type that holds all of it", name
+
+    # The remaining case is Change.CLASS.
     if type(back) is float and isinstance(given, int | Decimal):
         return (
             "a number is rounded, because float is declared: declare %s to keep all its digits",

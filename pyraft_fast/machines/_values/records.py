@@ -1,4 +1,12 @@
-"""Classes with named fields: dataclasses, attrs, pydantic, structs, named tuples, typed dicts."""
+"""Describes all kinds of record classes in one way, so that one codec can handle them.
+
+Dataclasses, attrs classes, pydantic models, msgspec structs, named tuples and typed dicts each
+declare their fields and defaults differently. `slots_of` lists the fields of any of them as
+`RecordField`s, and `hints_of` gives their types.
+
+Only fields are stored. `checks_of` guards against the classes for which that is not enough, such as
+a dataclass whose author has forgotten an annotation.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +36,7 @@ from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.hints import bind, underlying
 from pyraft_fast.machines._values.stored import Stored, among, split
 
+# For each annotation of a collection, the class as which its values come back.
 COLLECTIONS: Final = {
     list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
     abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set,
@@ -47,17 +56,17 @@ class RecordField(NamedTuple):
     name: str
     stored_name: str
     is_required: bool
-    default: Callable[[dict[str, Any]], Any] | None = None  # given the fields before it
+    default: Callable[[dict[str, Any]], Any] | None = None  # takes the fields before this one
     has_default: bool = False  # a value stands in for the field if the data lack it
     is_generated: bool = False  # that value comes from the program's code, and may differ each time
-    own_name: str = ""  # if `Stored` has changed the name: the one that the class writes
-    missing: Any = msgspec.UNSET  # from `Stored`; it takes the default's place, except in JSON
+    own_name: str = ""  # the name for Redis clients, if `Stored(name=...)` has set `stored_name`
+    missing: Any = msgspec.UNSET  # from `Stored(missing=...)`: the value for data that lack it
     is_compared: bool = True  # it counts for `==`
     was_required: bool = False  # release 0.6 cannot read a record that lacks it
     factory: Any = None  # as the class declares it
 
     def stored_as(self, stored: Stored | None) -> RecordField:
-        """This field with what a `Stored` says."""
+        """Return this field with the settings of its `Stored` annotation, if it has one."""
         field = self
         if stored is not None and stored.name:
             field = field._replace(stored_name=stored.name, own_name=self.stored_name)
@@ -83,7 +92,7 @@ def is_frozen(cls: Any) -> bool:
 
 
 def slots_of(cls: Any) -> Iterator[RecordField]:
-    """The fields in the order of their declaration."""
+    """Yield the fields of a record class, in the order of their declaration."""
     declared: Any
     if issubclass(cls, msgspec.Struct):
         for declared in msgspec.structs.fields(cls):
@@ -147,7 +156,10 @@ def fields_in(value: Any) -> dict[Any, Any]:
 
 
 def _typed_dict_slots(cls: Any) -> Iterator[RecordField]:
-    """The keys of a TypedDict. The class overlooks `NotRequired` in annotations that are text."""
+    """Yield the keys of a TypedDict as fields.
+
+    `__required_keys__` overlooks `NotRequired` in annotations that are text, so we look ourselves.
+    """
     for name, hint in get_type_hints(cls, include_extras=True).items():
         is_listed = name in cls.__required_keys__
         is_required = is_listed and not _says_not_required(hint)
@@ -176,12 +188,16 @@ def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
         record_field = _field(
             field.name, default.is_required(), default.default, default.default_factory
         )
-        return record_field._replace(is_required=False)  # as stored schemas have it
+
+        # To `dataclasses`, that object is a default. Stored schemas list the field as optional.
+        return record_field._replace(is_required=False)
+
     factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
     return _field(field.name, not factory and default is dataclasses.MISSING, default, factory)
 
 
 def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordField:
+    """Describe a field. Its default counts as generated unless its factory is a built-in one."""
     if is_required:
         return RecordField(name, name, True)
     make = factory or partial(copy.copy, default)
@@ -202,7 +218,7 @@ def hints_of(hint: Any) -> dict[str, Any]:
 
 
 def stated_names(cls: Any) -> dict[str, str]:
-    """The fields to which `Stored` gives a name, by that name."""
+    """Map the name in each `Stored(name=...)` of a class to the attribute that it annotates."""
     if models.is_validated(cls):
         hows = {name: among(info.metadata)[1] for name, info in models.fields_of(cls).items()}
     else:
@@ -211,17 +227,22 @@ def stated_names(cls: Any) -> dict[str, str]:
 
 
 def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
-    """The functions that raise for an instance that would not come back as it is."""
+    """Return the checks to run on each instance before it is stored. Most classes need none.
+
+    This also warns about mistakes in the class itself. `rebuild` comes from `hooks.rebuilder`.
+    """
     if issubclass(cls, dict):
         return ()
     names = [field.name for field in slots_of(cls)]
     checks: list[Callable[[Any], None]] = []
+
     declared = [inspect.getattr_static(cls, name, None) for name in names]
     has_setters = dataclasses.is_dataclass(cls) and any(
         hasattr(one, "__set__") and not inspect.ismemberdescriptor(one) for one in declared
     )
     if has_setters:
         checks.append(partial(_check_rebuilt, rebuild, names))
+
     if issubclass(cls, msgspec.Struct) and post_init_of(cls):
         checks.append(check_struct)
     if dataclasses.is_dataclass(cls):
@@ -240,16 +261,17 @@ def _warn_shared(cls: Any) -> None:
 
 
 def check_struct(value: Any) -> None:
-    """Run a struct's hook on a copy. Other classes' hooks check only arguments."""
+    """Let a struct's hook refuse a value that is being stored. It runs on a copy."""
     if isinstance(value, msgspec.Struct):
         type(value)(**copy.deepcopy(msgspec.structs.asdict(value)))
 
 
 def _check_rebuilt(rebuild: Any, names: list[str], value: Any) -> None:
-    """Some code of its class runs at every load, and may raise or change a field."""
+    """Raise TypeError if a setter would change its field, since setters run at every load."""
     fields = {name: getattr(value, name) for name in names}
     made = rebuild(dict(fields))
     for name, item in fields.items():
+        # Unlike `!=`, `not in` accepts the very same object, even a NaN.
         if getattr(made, name) not in (item,):
             raise TypeError(f"the setter of {type(value).__name__}.{name} changes it at every load")
 
@@ -270,7 +292,7 @@ def _constants_of(cls: Any) -> tuple[str, ...]:
 
 
 def _check_constants(names: tuple[str, ...], value: Any) -> None:
-    """Raise TypeError if an instance has its own value for one of them."""
+    """Raise TypeError if an instance overrides one of these class attributes."""
     for name in names:
         if getattr(value, name) not in (getattr(type(value), name),):
             advice = "annotate it in a class with @dataclass"
@@ -289,7 +311,7 @@ def own_attributes(value: Any) -> set[str]:
 
 
 def hides_fields(cls: Any) -> bool:
-    """Whether a class has its own idea of what Redis clients see of it."""
+    """Whether a class customizes its output, so that Redis clients must not get its raw fields."""
     is_private = any(field.name[0] == "_" for field in getattr(cls, "__attrs_attrs__", ()))
     config = getattr(cls, "__struct_config__", None)
     return is_private or bool(config and config.omit_defaults) or models.has_own_output(cls)
@@ -313,7 +335,7 @@ def takes_init_vars(cls: Any) -> bool:
 
 
 def init_vars_in(cls: Any, data: dict[str, Any]) -> Iterator[Any]:
-    """The arguments for such a hook, from a Redis client's JSON. Raises ValidationError."""
+    """Yield a dataclass's `InitVar` values from a Redis client's JSON. Raises ValidationError."""
     for name, hint in get_type_hints(cls).items():
         if not (isinstance(hint, dataclasses.InitVar) or hint is dataclasses.InitVar):
             continue
@@ -328,15 +350,21 @@ def init_vars_in(cls: Any, data: dict[str, Any]) -> Iterator[Any]:
 
 
 def has_fields_in_dict(cls: Any) -> bool:
-    """Whether a dataclass's fields are simply the entries of an instance's `__dict__`."""
+    """Whether a dataclass's fields are simply the entries of an instance's `__dict__`.
+
+    Codecs then read and fill that dict directly, which is faster. Any code that could take part in
+    creating an instance, or in accessing its fields, rules that out.
+    """
     if not dataclasses.is_dataclass(cls) or not isinstance(cls, type) or not cls.__dictoffset__:
         return False
     if inspect.isabstract(cls):
         return False
+
     for base in cls.__mro__[:-1]:  # all built-in bases have one of these
         if vars(base).keys() & {"__new__", "__getattribute__"}:
             return False
         if "__dict__" in vars(base) and not inspect.isgetsetdescriptor(vars(base)["__dict__"]):
             return False
+
     declared = [inspect.getattr_static(cls, field.name, None) for field in slots_of(cls)]
     return not any(map(inspect.isdatadescriptor, declared))

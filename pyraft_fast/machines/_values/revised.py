@@ -1,13 +1,14 @@
-"""The codecs of `Iterable`, `OrderedDict` and `object`, which release 0.8 left to pydantic.
+"""The codecs of `Iterable`, `Generator`, `OrderedDict` and `object`, which have two formats.
 
-Such a container has two forms. Our own is marked, as in `["@exact", [...]]`, so no reader has to
-guess. Anything else is the former form: pydantic's JSON, with its aliases and serializers.
+Release 0.8 stores these types as pydantic's JSON, with its aliases and serializers. That *former*
+format can change values, and hides the records inside from our schemas. Our *own* format uses the
+ordinary codecs. It is marked, as in `["@exact", [...]]`, so no reader has to guess.
 
-| where | form |
-| --- | --- |
-| the state | our own; below level 9, `_legacy` puts the former codecs in charge |
-| arguments and answers | the former if it gives the same value, since the peer may run 0.8 |
-| Redis clients and indexes | the former |
+We read both, and write:
+
+    the state                   our own; below level 9, `_legacy` uses the former codecs
+    arguments and answers       the former if that loses nothing, since the peer may run 0.8
+    Redis clients and indexes   the former
 """
 
 from __future__ import annotations
@@ -44,13 +45,13 @@ AliasedField: TypeAlias = tuple[str, RecordField, Codec]  # it starts with pydan
 
 
 def is_marked(data: Any) -> bool:
-    """Whether data have our own form."""
+    """Whether data have our own format."""
     is_pair = isinstance(data, list | tuple) and len(data) == 2
     return is_pair and data[0] == EXACT and not isinstance(data[1], str)
 
 
 class Revised(Custom):
-    """A type with the codecs of both forms. `former` is None if pydantic has none."""
+    """A type with a codec for each format. `former` is None if pydantic cannot handle the type."""
 
     def __init__(
         self,
@@ -90,6 +91,8 @@ class Revised(Custom):
             value = drained(listed(value))
         if self._origin is Generator and purpose.is_stored and purpose.warns:
             notices.warn_used_up(self.place, "Generator")
+
+        # Redis clients and indexes, whose purpose is ANSWER, must never see the mark.
         if purpose.is_shown or purpose is ANSWER:
             if self.former is not None:
                 with suppress(TypeError):  # JSON has no binary data
@@ -98,6 +101,7 @@ class Revised(Custom):
         return self._lower_exactly(value, purpose)
 
     def _lower_exactly(self, value: Any, purpose: Purpose) -> Any:
+        """Lower a value for the state or for Python code, which must get the same value back."""
         if purpose.is_converted and is_marked(value):
             return EXACT, self._own.lower(value[1], purpose)
         if self.former is None or purpose.is_stored or purpose.is_local:
@@ -105,13 +109,17 @@ class Revised(Custom):
         return self._lower_for_peer(self.former, value, purpose)
 
     def _lower_for_peer(self, former: Foreign, value: Any, purpose: Purpose) -> Any:
-        """The former form is exact if what pydantic makes of it has the same data in our own."""
+        """Lower an argument or answer: in the former format if that is exact, or else in our own.
+
+        To find out, we read each candidate back as the peer would, and lower the result with our
+        own codec. It is exact if that gives the same data as the original value does.
+        """
 
         def own_data(some: Any) -> Any:
             return plain(self._own.lower(some, purpose))
 
         reading = INNER_ARGUMENT if purpose.is_call else RETURN
-        candidates: dict[str, Any] = {}  # by the text of those data, which tells 1 from True
+        candidates: dict[str, Any] = {}  # by the repr of their round trip, since 1 == True
         try:
             own = own_data(value)
             for data in self._former_forms(former, value, own, purpose):
@@ -121,6 +129,7 @@ class Revised(Custom):
                         candidates[repr(own_data(back))] = data
                 if repr(own) in candidates:
                     return data
+
             # The value may not have its declared classes yet, like a dict in place of a model.
             arrived = own_data(self._own.lift(plain(own), reading))
         except REFUSALS:  # pydantic may take it, as it does a dict for one of several dataclasses
@@ -130,18 +139,21 @@ class Revised(Custom):
     def _former_forms(
         self, former: Foreign, value: Any, own: Any, purpose: Purpose
     ) -> Iterator[Any]:
-        """The data from which pydantic might make a value."""
+        """Yield the candidates for a value's data in the former format."""
         if not self._has_stored:
             with suppress(TypeError):
                 yield former.written(value, only_set=purpose.is_call)
-        if not self.records:  # it reads bytes and infinity, although it does not write them
+        if not self.records:  # pydantic reads bytes and infinity, though it cannot write them
             yield own
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None and self.is_optional:
             return None
+
+        # The data may be JSON text. pydantic parses the former format itself, if it is there.
         if type(data) is str and data.startswith(f'["{EXACT}"' if self.former else ("[", "{")):
             data = from_json(data)
+
         if is_marked(data) and not purpose.is_text:
             value = self._lift_own(data[1], purpose)
         elif self.former is None:
@@ -156,11 +168,12 @@ class Revised(Custom):
 
     def _lift_former(self, former: Foreign, data: Any, purpose: Purpose) -> Any:
         if self.records and purpose.takes_notes:
-            purpose.lacks_default = True  # so `completion` stores it in our own form
+            # Values that lack a default are stored again, which moves this one to our own format.
+            purpose.lacks_default = True
         return models.called(drained, former.lift(self.for_pydantic(data), purpose))
 
     def for_pydantic(self, data: Any) -> Any:
-        """Data of the former form, after what `Stored` says has been applied to them."""
+        """Apply the renames and values of `Stored` to data in the former format, on a copy."""
         if self._has_stored:
             data = plain(data)
             _apply_stored([self.own], data)
@@ -181,7 +194,11 @@ class Object(Revised):
 
 
 def _apply_stored(codecs: list[Codec], data: Any) -> None:
-    """Rename and add fields in pydantic's JSON, which does not say which of `codecs` it has."""
+    """Rename and add fields throughout pydantic's JSON, in place.
+
+    That JSON does not name the alternative of a union. So `codecs` has every type that the data may
+    have at this position.
+    """
     codecs = [leaf for codec in dict.fromkeys(codecs) for leaf in _alternatives(codec)]
     if isinstance(data, list):
         for at, item in enumerate(data):
@@ -220,6 +237,7 @@ def _supply_fields(fields: list[AliasedField], data: dict[str, Any]) -> None:
 
 
 def _at_position(codec: Codec, at: int) -> list[Codec]:
+    """Return the codec of an array's element `at` in a list, which is empty if there is none."""
     if isinstance(codec, ItemsCodec):
         return [codec.item]
     is_tuple = isinstance(codec, TupleCodec) or (isinstance(codec, RecordCodec) and codec.is_array)
@@ -227,6 +245,7 @@ def _at_position(codec: Codec, at: int) -> list[Codec]:
 
 
 def _alternatives(codec: Codec) -> list[Codec]:
+    """Return the types that a codec may stand for, looking through unions and `Revised`."""
     if not isinstance(codec, Choice | Revised):
         return [codec]
     members = codec.alternatives.values() if isinstance(codec, Tagged) else codec.children()

@@ -1,4 +1,8 @@
-"""`Stored`, which lets a class change while its stored data stay as they are."""
+"""`Stored`, which lets a class change while its stored data stay as they are.
+
+`Stored` is only a marker inside `Annotated`. The code that builds a field's codec takes it out with
+`split` or `among`, and applies it.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,7 @@ def split(hint: Any) -> tuple[Any, Stored | None]:
 
 
 def among(metadata: list[Any]) -> tuple[list[Any], Stored | None]:
-    """The same for the metadata of an annotation. Two are merged."""
+    """Return the metadata of an annotation without any `Stored`, and those merged into one."""
     found = [one for one in metadata if isinstance(one, Stored)]
     name = next((one.name for one in found if one.name), None)
     missing = next((one.missing for one in found if one.missing is not UNSET), UNSET)

@@ -1,4 +1,8 @@
-"""The annotations for a machine's dicts whose items can expire."""
+"""The annotations for a machine's dicts whose items can expire.
+
+These classes are interfaces for programs and their type checkers. At run time, such a field holds a
+`_state.tables.StoredDict`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Facts about a type as a whole, which its users need before they see any value."""
+"""Facts about a type as a whole, which its users need before they see any value.
+
+Many steps are needed only for some types. If no datetime occurs anywhere in `list[Order]`, no call
+has to look for time zones. `Traits` walks the graph of codecs once, so that each such question
+costs only a look at a flag.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +23,18 @@ from pyraft_fast.machines._values.rare_codecs import Backlink, Tagged
 from pyraft_fast.machines._values.revised import Revised
 
 BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
+# Of the types that pydantic stores, these have the same text in every version.
 FIXED_TEXTS = (str, int, PurePath, IPv4Address, IPv4Network)
+# Equal values of these kinds may have different texts, as 1.5 and 1.50 do.
 SPELLED = {kinds.DateTimeType, kinds.DecimalType, kinds.FloatType}
 USUAL_ORDERS = (vars(object)["__lt__"], tuple.__lt__)  # none at all, or item by item
 
 
 class Traits:
-    """The traits of a codec. With `has_validators`, pydantic checks one of its annotations."""
+    """The facts about one type. Most flags are true if they hold for any part of it.
+
+    Pass `has_validators` if pydantic checks one of its `Annotated` parts.
+    """
 
     def __init__(self, codec: Codec, has_validators: bool) -> None:
         parts = self.parts = [*codec.walk(set())]
@@ -107,7 +117,7 @@ class Traits:
 
 
 def holds_secret(codec: Codec) -> bool:
-    """Whether a type is one like pydantic's `SecretStr`, or has one outside of its records."""
+    """Whether a type is or contains a secret such as `SecretStr`, without looking into records."""
     records = {part for part in codec.walk(set()) if isinstance(part, RecordCodec)}
     return any(map(_is_secret, codec.walk({*records})))
 
@@ -144,7 +154,7 @@ def _is_secret(codec: Codec) -> bool:
 
 
 def _may_hide_bools(codec: Custom) -> bool:
-    """Whether its data may have a True that no type of ours would make of a 1."""
+    """Whether a codec's data may have a True, which it could not restore if it were sent as 1."""
     if isinstance(codec, Members):
         return any(isinstance(data, bool | list | dict) for data in codec.values)
     return isinstance(codec, Foreign) and codec.is_mutable
@@ -165,4 +175,5 @@ def _takes_text(codec: Codec) -> bool:
 
 
 def _has_own_tags(codec: Codec) -> bool:
+    """Whether a codec is a union that uses our tags, which msgspec does not know."""
     return isinstance(codec, Choice) and any(TAG in tag for tag in codec.tags.values())

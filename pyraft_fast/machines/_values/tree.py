@@ -124,10 +124,15 @@ class TreeBuilder:
     def build(self, hint: Any) -> Codec:
         """The codec of an annotation."""
         resolved = self.resolve(hint)
-        # A link gives a union tags. Release 0.8 has stored `int | list["Json"]` without them.
+
+        # An alias that contains itself gets a link, or we would descend forever. But a union with a
+        # link among its alternatives needs tags, and release 0.8 stores `int | list["Json"]`
+        # without them. So an alternative that is written out, like that list, is built once more.
         may_link = resolved.hint is not hint or not self._is_alternative()
         if may_link and (link := self.link_to(resolved)):
             return link
+
+        # Links from further in are collected, and get their target once this codec exists.
         links: list[Backlink] = []
         outer, self._scope = self._scope, resolved.scope
         self._open.append((resolved, links))
@@ -139,6 +144,7 @@ class TreeBuilder:
         finally:
             self._open.pop()
             self._scope = outer
+
         for link in links:
             link.target = codec
         return codec
@@ -217,7 +223,11 @@ class TreeBuilder:
         return ItemsCodec(cls, item)
 
     def build_key(self, hint: Any) -> Codec:
-        """The codec of a dict's keys. In `str | Point`, a text can look like a point's JSON."""
+        """Return the codec of a dict's keys.
+
+        A key with parts is stored as JSON text. So in `str | Point`, we refuse a string that would
+        be mistaken for a point.
+        """
         codec = self.build(hint)
         if not isinstance(codec.bare, Choice) or isinstance(codec.bare, Tagged):
             return codec
@@ -287,6 +297,7 @@ class TreeBuilder:
             with contextlib.suppress(TypeError):
                 return Foreign(hint, self._place)
             raise
+
         # Release 0.6 does not know `Self`. If it left a type to pydantic for that reason,
         # the stored data may have pydantic's form.
         if self._self_users and not self._self_users.isdisjoint(_parts_outside_leaves(codec.bare)):
@@ -332,6 +343,7 @@ class TreeBuilder:
         _, storage = stored.among([*metadata])
         if storage:  # fields and unions have taken their `Stored` out
             raise stored.misplaced()
+
         make = partial(self.build, hint)
         if metadata:
             codec = self._or_foreign(constraints.annotate(hint, metadata), make)
@@ -339,11 +351,13 @@ class TreeBuilder:
             codec = make()
         if not self._has_checks:
             return codec
+
         self.has_validators |= self._is_argument and constraints.has_validator(limits)
         check_with = partial(constraints.check_of, hint, limits, self._is_argument, default)
         check = check_with(self._regex_engine(limits))
         if check is None or self._is_argument:
             return self._checked(codec, check)
+
         if any(map(models.is_validated, self._owners)) and constraints.converts(limits):
             check = _unchecked  # a validator's result need not keep the limits of its input
         return self._checked(codec, check, check_with(None))
@@ -376,6 +390,7 @@ class TreeBuilder:
                 "BaseModel has no fields, so a model in its place would come back empty: declare "
                 "the model's own class, or a union of such classes"
             )
+
         had_checks, enclosing = self._has_checks, self._enclosing
         self._enclosing = hint
         if self._is_argument and models.is_validated(cls):
@@ -397,6 +412,7 @@ class TreeBuilder:
         """Build a record's codec. It is registered first, because its fields may refer to it."""
         codec = self._without_fields(cls)
         self._records[hint, self._has_checks] = codec
+
         hints = records.hints_of(hint)
         infos = models.fields_of(cls)
         fields = []
@@ -407,6 +423,7 @@ class TreeBuilder:
                 else:
                     inner, storage = self._plain_field(hints[field.name])
             fields.append((field.stored_as(storage), inner))
+
         if len({field.stored_name for field, _ in fields}) < len(fields):
             raise ValueError(f"two fields of {cls.__name__} are stored under the same name")
         codec.set_fields(fields)
@@ -414,13 +431,14 @@ class TreeBuilder:
         return codec
 
     def _without_fields(self, cls: Any) -> RecordCodec:
-        """A record's codec with all that follows from its class alone."""
+        """Create a record's codec, with the settings that follow from its class alone."""
         is_model = models.is_model(cls)
         kind = RecordCodec
         if models.is_validated(cls):
             pydantic_internals.check_pydantic()
             kind = self.model_codec if is_model else PydanticCodec
         codec = kind(cls, self.rebuilder(cls))
+
         config = getattr(cls, "__struct_config__", None)  # of a msgspec `Struct`
         codec.is_array = issubclass(cls, tuple) or bool(config and config.array_like)
         codec.tag = {config.tag_field: config.tag} if config and config.tag is not None else {}
@@ -437,7 +455,7 @@ class TreeBuilder:
         return self.build(rest if storage else hint), storage
 
     def _pydantic_field(self, cls: Any, name: str, info: Any) -> tuple[Codec, stored.Stored | None]:
-        """The same for a `FieldInfo`, in which pydantic has taken the `Annotated` apart."""
+        """Like `_plain_field`, for a `FieldInfo`, in which pydantic has split the `Annotated`."""
         metadata, storage = stored.among(info.metadata)
         limits = () if constraints.is_converted(cls, name, info) else metadata
         return self._annotated(info.annotation, metadata, limits, info.default), storage
@@ -460,6 +478,7 @@ class TreeBuilder:
         """The codec of a union: merged if its alternatives can be told apart, or else tagged."""
         if not alternatives:
             raise ValueError("no alternative of this union can be stored")
+
         hints = []
         members = []
         names: dict[Codec, Any] = {}  # the tags that the program has chosen with `Stored`
@@ -469,14 +488,19 @@ class TreeBuilder:
             members.append(member)
             if storage:
                 names[member.bare] = storage.name
+
         try:
             self._check_mergeable(hints, members)
             union = _merged([member.bare for member in members], names)
+
+            # A name from `Stored` is a mistake unless it has become its alternative's tag.
             tags = getattr(union, "tags", {})
             if any(tags.get(member) != {TAG: name} for member, name in names.items()):
                 raise stored.misplaced()
         except TypeError:
             union = self._tagged(hints, members, names)
+
+        # The union holds its alternatives without their limits, so it checks those itself.
         check = constraints.union_check(hints, [_checks(one, is_legacy=False) for one in members])
         legacy = constraints.union_check(hints, [_checks(one, is_legacy=True) for one in members])
         return self._checked(union, check, legacy)
@@ -504,6 +528,7 @@ class TreeBuilder:
             while name in alternatives:  # as in `list[UUID] | list[str]`; see `schema.labels`
                 name += "+"
             alternatives[name] = member.bare
+
         tags = self.stored_tags([*alternatives])
         return self.tagged_codec(
             dict(zip(tags, alternatives.values(), strict=True)),
@@ -551,6 +576,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     hints = [scalar.hint for scalar in scalars]
     if Any in hints:
         return scalars[hints.index(Any)]
+
     foreign = [member for member in flat if isinstance(member, Custom)]
     if foreign:
         scalar_count = sum(hint is not type(None) for hint in hints)
@@ -560,6 +586,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     elif hints:
         members.append(Scalar(reduce(operator.or_, hints)))
         members[-1].is_foreign = any(scalar.is_foreign for scalar in scalars)
+
     if len(members) == 1:
         return members[0]
     union: Choice = Choice(members, names)

@@ -35,19 +35,19 @@ __all__ = ["Place", "Record", "UnknownFields", "records_in", "rewritten", "witho
 
 logger = get_logger(__name__)
 
-Place: TypeAlias = tuple[str, str]  # a store's title and an item's name
+Place: TypeAlias = tuple[str, str]  # an item's table, such as "shop.orders", and its stored key
 FieldName: TypeAlias = str | int  # a position, in a record that is stored like a tuple
 Fields: TypeAlias = dict[FieldName, Any]
 Original: TypeAlias = tuple[RecordCodec, Any, Fields]  # a fetched record with its unknown fields
 NOT_STORABLE: Final = (ValidationError, TypeError, ValueError, OverflowError)
-# What has become of an unknown field in a new record.
+# The three fates of an unknown field in a new record, as the warning words them.
 LOST: Final = "is missing from it"
 FROM_KEY: Final = "comes from the item that it replaces"
 FROM_EQUAL: Final = "comes from an equal record"
 
 
 class Notice(NamedTuple):
-    """One kind of line for the log."""
+    """A warning about one unknown field of a new record, which was stored in the table `title`."""
 
     title: str
     class_name: str
@@ -64,7 +64,12 @@ class Item(NamedTuple):
 
 
 class UnknownFields:
-    """The unknown fields in the values that one write has fetched."""
+    """The unknown fields in the values that one write has fetched.
+
+    The transaction decodes items with `fetch`, and encodes them with `keep`. Both make this object
+    the `carrier` of their purpose, so that the codecs call back for each record. After the write
+    come `report` and `clear`. An *original* is a record that the write has fetched or received.
+    """
 
     def __init__(self) -> None:
         self._encoding = ENCODE.noting(self)
@@ -79,10 +84,13 @@ class UnknownFields:
         self._originals: dict[int, Original] = {}  # by the id of the record
         self._names: dict[type, set[FieldName]] = {}  # of the unknown fields of each class
         self._notices: dict[Notice, str] = {}  # each with the first item that it concerns
-        # Originals are encoded for comparison only when a new record needs that.
+
+        # The index for rule 3, with None where equal originals disagree. Filling it means encoding
+        # them all, so they wait in the two lists until a new record needs it.
         self._by_contents: dict[tuple[type, bytes], Fields | None] = {}
         self._unlisted: list[Original] = []
         self._unlisted_items: list[Item] = []
+
         # The item that is being encoded, and the one whose key it takes.
         self._place: Place | None = None
         self._value: Any = None
@@ -103,12 +111,15 @@ class UnknownFields:
             self.lifted(record.codec, record.value, record.unknown)
 
     def note_plain(self, form: ValueType, value: Any) -> None:
-        """Remember the records of a value that had no unknown fields, and may have changed."""
-        with suppress(*NOT_STORABLE):  # the write may still put it right
+        """Remember the records of a value that was fetched before any unknown field was met.
+
+        They have none, and under rule 1 they must not inherit those of another record.
+        """
+        with suppress(*NOT_STORABLE):  # the write may have left it invalid for the moment
             self.note(form, decode(encode(form.root.lower(value, ENCODE))), value)
 
     def lifted(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
-        """Remember one record."""
+        """Remember a decoded record. Holding on to it keeps its id from being reused."""
         original = self._originals[id(record)] = codec, record, unknown
         self._unlisted.append(original)
         if unknown:
@@ -125,7 +136,10 @@ class UnknownFields:
         is_new: bool,
         is_legacy: bool = False,
     ) -> bytes:
-        """Like `ValueType.keep`, with unknown fields. `is_new` if the write has removed the key."""
+        """Encode an item like `ValueType.keep`, and add the unknown fields of its records.
+
+        Pass `is_new` if the write has removed the key before setting it, so that rule 2 is skipped.
+        """
         self._place, self._value = place, value
         self._replaced = None if is_new else self.items.get(place)
         strictly = self._storing_legacy if is_legacy else self._storing
@@ -155,10 +169,11 @@ class UnknownFields:
             data.setdefault(name, item)
 
     def _inherited(self, codec: RecordCodec, record: Any) -> Fields:
-        """The unknown fields of a record that the write has made."""
+        """Find unknown fields for a record that the write has made, and queue the warnings."""
         unknown, source = self._of_replaced(codec, record), FROM_KEY
         if unknown is None:
             unknown, source = self._of_equal(codec, record), FROM_EQUAL
+
         title, key = self._place or ("", "")
         for name in self._names.get(codec.cls) or self._names[dict]:
             outcome = source if name in unknown else LOST
@@ -166,24 +181,27 @@ class UnknownFields:
         return unknown
 
     def _of_replaced(self, codec: RecordCodec, record: Any) -> Fields | None:
-        """None unless the record is a whole item, and replaces one of its class."""
+        """Apply rule 2. Returns None unless the record is a whole item that replaces its like."""
         replaced = self._replaced
         if replaced is None or id(replaced.value) not in self._originals:
             return None
+
         # If the write has assigned a dict, the codec has made the record from that.
         is_outermost = codec is replaced.form.codec and not codec.is_recursive
         if record is not self._value and not is_outermost:
             return None
+
         replaced_codec, _, unknown = self._originals[id(replaced.value)]
         return unknown if replaced_codec.cls is codec.cls else None
 
     def _of_equal(self, codec: RecordCodec, record: Any) -> Fields:
+        """Apply rule 3: return the unknown fields on which all equal originals agree."""
         if self._unlisted:
             self._list_originals()
         return self._by_contents.get(self._contents(codec, record)) or {}
 
     def _list_originals(self) -> None:
-        """List each as it was fetched and as it is now, since either may have been copied."""
+        """Index each original as it was fetched and as it is now; either may have been copied."""
         as_fetched = UnknownFields()
         for form, stored, _ in self._unlisted_items:
             form.fetch(stored, as_fetched._encoding)
@@ -199,15 +217,19 @@ class UnknownFields:
             self._by_contents[contents] = None
 
     def _contents(self, codec: RecordCodec, record: Any) -> tuple[type, bytes]:
-        """The same for records whose class and known fields are equal."""
+        """Return a key that is equal for records with the same class and known fields."""
         return self._class_of(codec), encode(codec.lower(record, ENCODE))
 
     def _class_of(self, codec: RecordCodec) -> type:
-        """pydantic's JSON does not tell which TypedDict it has, so then they all count as one."""
+        """Return the class by which a record is matched with originals.
+
+        Inside a type that pydantic stores, we see a TypedDict only as `dict`. Once such a record
+        has had unknown fields, all TypedDicts count as that one class.
+        """
         return dict if dict in self._names and issubclass(codec.cls, dict) else codec.cls
 
     def report(self, command: str) -> None:
-        """Log the new records of a write that has succeeded: the 1st, 2nd, 4th ... of each kind."""
+        """Log the warnings of a write that has succeeded, each on its 1st, 2nd, 4th ... time."""
         for notice, key in self._notices.items():
             self._counts[command, notice] += 1
             count = self._counts[command, notice]
@@ -231,7 +253,10 @@ def rewritten(form: ValueType, stored: bytes) -> bytes:
     purpose = ENCODE.noting(UnknownFields())
     value = form.fetch(stored, purpose)
     again = encode(form.root.lower(value, purpose))
-    if form.traits.has_two_forms:  # a validator may have read something that its type cannot hold
+
+    # The value may have been in pydantic's format, from which a validator can make something that
+    # the declared type cannot hold. If our own format would lose that, keep the old bytes.
+    if form.traits.has_two_forms:
         changes = {one.change for one in Comparison(value, form.fetch(again)).differences}
         if changes & {Change.KEY, Change.VALUE}:
             return stored

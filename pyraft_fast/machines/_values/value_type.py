@@ -1,9 +1,17 @@
-"""How values of one type are read from a command's words, stored and answered.
+"""`ValueType`, through which the rest of a node handles the values of one annotation.
 
-Strings, numbers and bytes are stored as they are, everything else as msgpack. So commands and
-callers never hold the stored object itself, and a value is checked against its type before it is
-stored. Words and answers are plain data: a Redis client writes `3`, `2026-01-31T12:00:00Z`, or JSON
-for a value that has parts. Each conversion is one pass of the type's codec.
+Each field, parameter and return type of a machine has one. It offers four groups of conversions:
+
+                      from a value                              back to a value
+    arguments         word, plain                               read, parse
+    answers           reply, pack_reply, encode_reply, copy     take
+    keys of tables    name, canonical                           key
+    stored values     keep                                      fetch
+
+The *simple* types, `str`, `int`, `float`, `bool` and `bytes`, are stored as they are, and all
+others as msgpack. So no command or caller can change a stored object, and each value is checked
+against its type before it is stored. Words and answers are plain data: a Redis client writes `3`,
+`2026-01-31T12:00:00Z`, or JSON for a value that has parts.
 """
 
 from __future__ import annotations
@@ -54,7 +62,7 @@ from pyraft_fast.protocol._plain import Encoded, PackedArgument, unpack_plain
 from pyraft_fast.protocol.replies import Boolean, as_data
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
-SHALLOW_BYTES_MAX: Final = 500  # a level of nesting takes at least one byte
+SHALLOW_BYTES_MAX: Final = 500  # too short to be nested deeply, as each level takes a byte
 SPARE_LEVELS: Final = 100  # a read may start deeper in the stack than the write did
 INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 # Begins a word of type bytes that holds an argument as msgpack, checked and complete; see
@@ -66,12 +74,14 @@ SIMPLE: Final = frozenset({str, int, float, bool, bytes})
 
 
 class ValueType:
-    """Reads, stores and answers the values of one type.
+    """Reads, stores and answers the values of the type `kind`. Raises ConfigError if it cannot.
 
-    `where` names the place in the program that uses it, for errors and warnings.
-    `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
-    `annotated` is `kind` with its constraints, for the state or, `is_argument`, a parameter.
-    `scope` is where quoted names in it are looked up.
+    - `where` names the place in the program that uses it, for errors and warnings.
+    - `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
+    - `annotated` is `kind` with its constraints. With `is_argument`, validators count too.
+    - `scope` is where quoted names in it are looked up.
+
+    `root` is the type's codec, and `codec` is the same without its outermost constraints.
     """
 
     def __init__(
@@ -92,16 +102,21 @@ class ValueType:
             raise ConfigError(f"{where}: {error}") from None
         except RecursionError:
             raise ConfigError(f"{where}: its type is nested too deeply, or without end") from None
+
         self.codec, self.kind, self.title = self.root.bare, kind, title_of(kind)
         self.declared = self
         if declared not in (None, kind):
             self.declared = ValueType(declared, where, scope=scope, new_builder=new_builder)
         traits = self.traits = Traits(self.codec, builder.has_validators)
         _check_missing(where, traits)
-        # If release 0.8 has other codecs, `_legacy` builds them from this, and keeps them here.
+
+        # Until a cluster is upgraded, some types must be written as an earlier release does. For
+        # those, `former` starts as None, and `_legacy` builds it from `declaration`.
         self.declaration = kind, where, declared, annotated, is_argument, scope
         is_revised = builder.is_revised or traits.differs_at_level_9
         self.former: ValueType | None = None if is_revised else self
+
+        # The traits that every call needs are copied, since compiled attributes are faster to read.
         self.classes = traits.classes
         self.has_records = traits.has_records
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
@@ -114,6 +129,7 @@ class ValueType:
         self.has_enums, self.has_fallbacks = bool(traits.enums), traits.has_fallbacks
         self.has_iterables = traits.has_iterables
         self.has_open_models = traits.has_open_models
+
         self.readback = ReadBack(place, traits.has_iterables)
         self.unchecked = 0  # values that may still pass before the next one is read back
 
@@ -126,10 +142,12 @@ class ValueType:
         return True
 
     def _read_back(self, way: Way, value: Any, encoded: Any, before: Any = None) -> None:
+        """Decode a value as its receiver will, and warn if it has changed."""
         read = {Way.STATE: "fetch", Way.ARGUMENT: "_arrived", Way.ANSWER: "take"}[way]
         self.readback.check(way, value, getattr(self, read), encoded, before)  # `fetch` is cpdef
 
     def _arrived(self, data: Any) -> Any:
+        """Return the value that a node will make of an argument's data."""
         return self.root.lift(decode(encode(data)), CALL)
 
     @property
@@ -150,7 +168,7 @@ class ValueType:
         return self.parse(word, ARGUMENT if is_typed else TEXT)
 
     def parse(self, word: Any, purpose: Purpose) -> Any:
-        """The same for any purpose. Also raises DecodeError."""
+        """Like `read`, for any purpose. Raises ValidationError, or DecodeError for invalid JSON."""
         if purpose.is_argument and self.is_prepared(word):
             # Compiled, `self.root.lift` as a value would bypass the method of a Python subclass.
             return purpose.lift_as(CALL, self.codec.lift, self.data_in(word))
@@ -162,6 +180,7 @@ class ValueType:
             return word.unpack()
         if type(word) is not str:
             return decode(word[len(PREPARED) :]) if self.is_prepared(word) else word
+
         if self.kind is bytes:
             return word.encode("utf-8", "surrogateescape")
         if self.traits.has_parts and word[:1] in ("{", "["):
@@ -172,7 +191,7 @@ class ValueType:
         return word
 
     def is_prepared(self, word: Any) -> bool:
-        """Whether a word is one that gives exactly its value, without validators or defaults."""
+        """Whether a word holds a final value, which needs neither validators nor defaults."""
         return type(word) is bytes and not self.traits.takes_bytes and word.startswith(PREPARED)
 
     def names_zone(self, word: Any) -> bool:
@@ -181,11 +200,13 @@ class ValueType:
             return False
         if type(word) is PackedArgument and not _may_name_zone(word.data):
             return False
+
+        # Such a time ends with its zone and its fold, as in "[Europe/Paris 0]".
         text = word if type(word) is str else repr(word)
         return " 0]" in text or " 1]" in text
 
     def lacks_generated(self, word: Any) -> bool:
-        """Whether reading a word would generate a default."""
+        """Whether reading a word would generate a default. This does not run the factory."""
         if not self.has_generated:
             return False
         purpose = Purpose("call", "zones", "probe", "notes")
@@ -205,7 +226,7 @@ class ValueType:
         return self.word_with(data)
 
     def word_with(self, data: Any) -> Any:
-        """The word in which `data_in` finds exactly these data."""
+        """Return the word for these data. A string that looks like JSON is marked as text."""
         if type(data) is str and self.traits.has_parts and data[:1] in ("{", "["):
             return VERBATIM + data
         return data
@@ -227,28 +248,34 @@ class ValueType:
     # Answers
 
     def reply(self, value: Any, is_typed: bool, has_booleans: bool = False) -> Any:
-        """An answer as plain data, with 1 and 0 for True and False.
+        """Return an answer as plain data, with 1 and 0 for True and False.
 
-        A Python caller, who `is_typed`, gets the exact value. With `has_booleans`, that includes
-        True where the type also has 1. Others see a model as pydantic writes it.
+        `is_typed` stands for a Python caller, who gets the exact value. Others see a model as
+        pydantic writes it. With `has_booleans`, a Python caller gets real booleans where the type
+        could not restore them, as in `bool | int`.
         """
         kind = type(value)
         if kind is self.kind and self.is_simple:
             return int(value) if kind is bool else value
         if value is None or ((kind is str or kind is int) and self.root.fits(value)):
             return value
+
         if self.has_iterables:
             value = drained(value)
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
         if self.traits.may_show_bools:
             is_exact = is_typed and has_booleans and self.traits.hides_bools
             data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
+
         if is_typed and self._is_sampled():
             self._read_back(Way.ANSWER, value, data)
         return as_data(data) if type(data) is dict else data
 
     def pack_reply(self, value: Any) -> PackedAnswer | None:
-        """A Python caller's `reply`, packed in one pass. None unless it is just as declared."""
+        """Return the msgpack of a Python caller's `reply`, made in one pass.
+
+        Returns None unless the value has exactly the declared classes. Use `reply` then.
+        """
         if not (self.traits.packs_answers and self.root.fits(value)):
             return None
         out = new_writer(plain.encode_as_answer, True)
@@ -286,20 +313,20 @@ class ValueType:
         return self.shown(value, INSPECT)
 
     def copy(self, value: Any) -> Any:
-        """An answer for a caller in this process. It shares only leaves, which cannot change."""
+        """Copy an answer for a caller in this process. Only its immutable leaves are shared."""
         if self.has_iterables:
             value = drained(value)
         data = self.root.lower(value, HAND_OVER)
         try:
             answer = Unshared(self.root.lift(data, RETURN))
         except msgspec.ValidationError:
-            return data  # `take` tells the caller
+            return data  # `take` will raise the same error, in the caller
         if self._is_sampled():
             self._read_back(Way.ANSWER, value, answer)
         return answer
 
     def take(self, answer: Any) -> Any:
-        """Convert an answer back to this type, however it has come."""
+        """Return the value in a result of `reply`, `pack_reply`, `encode_reply` or `copy`."""
         if type(answer) is self.kind and self.is_simple:
             return answer
         if type(answer) is Unshared:
@@ -315,13 +342,14 @@ class ValueType:
     # Keys of tables
 
     def name(self, key: Any) -> str:
-        """The string under which a key is stored. Raises TypeError."""
+        """Return the text or JSON under which a key is stored. Raises TypeError."""
         if type(key) is int:
             return str(key)
-        if type(key) is float and key - key != 0:
+        if type(key) is float and key - key != 0:  # infinity or NaN
             return _refuse_nan(str(key))
         if type(self.codec) is Members and isinstance(key, Enum):
             return self._text(self.codec.lower(key, KEY))
+
         if self.has_enums and not self.root.fits(key):
             key = self._with_own_members(key)
         if self.traits.has_unsortable_sets:  # our codecs sort the data, which have a total order
@@ -336,7 +364,7 @@ class ValueType:
         return self._text(data)
 
     def _with_own_members(self, key: Any) -> Any:
-        """A member of another enum counts by its name, as it does in a value."""
+        """Replace members of other enums in a key with ours, by name, as storing a value does."""
         if isinstance(key, (Enum, tuple, frozenset)) or type(key) in self.classes:
             with suppress(msgspec.ValidationError):  # no item has such a key
                 return self.fetch(self._to_bytes(key, STORE))
@@ -378,7 +406,7 @@ class ValueType:
         return self.encoded(value, before, strictly, LEGACY_ENCODE)
 
     def _simple(self, value: Any, purpose: Purpose) -> Any:
-        """Check a value that is stored as it is."""
+        """Check a value of a simple type, and convert it to exactly that class."""
         if type(value) is not self.kind:
             if self.kind is bytes and isinstance(value, str):  # msgspec would take it for base64
                 raise TypeError("it is a str: call .encode()")
@@ -389,6 +417,7 @@ class ValueType:
             given, value = value, msgspec.convert(value, self.kind)
             if self._is_sampled():
                 self._read_back(Way.STATE, given, value)
+
         if not storable(value):
             raise TypeError("neither a number past 64 bits nor half a character can be stored")
         if self.has_limits:
@@ -396,7 +425,7 @@ class ValueType:
         return value
 
     def encoded(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
-        """Like `keep`, for any purpose. `leniently` finds out if a refused value has changed."""
+        """Like `keep`, with the purposes for encoding with checks and without them."""
         if self.is_simple:
             return self._simple(value, strictly)
         if self.has_iterables:
@@ -407,7 +436,11 @@ class ValueType:
         return stored
 
     def _with_parts(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
-        """Encode a value that is stored as msgpack."""
+        """Encode a value as msgpack. The result equals `before` if the value has not changed.
+
+        A write encodes the values that it has only looked at, too. That must neither fail nor count
+        as a change, even if they were stored under other constraints or in an older format.
+        """
         try:
             stored = self._to_bytes(value, strictly)
         except msgspec.ValidationError:
@@ -418,6 +451,7 @@ class ValueType:
             if self._only_lacks_offsets(before, value):
                 return before
             raise
+
         may_have_offsets = self._has_zones and type(before) is bytes and len(stored) > len(before)
         if may_have_offsets and self._only_lacks_offsets(before, value):
             return before
@@ -428,7 +462,7 @@ class ValueType:
         return self._bounded(stored)
 
     def _only_has_former_form(self, before: Any, stored: bytes) -> bool:
-        """Whether a value is as release 0.8 stored it. Looking at it must not count as a change."""
+        """Whether `before` is the same value as `stored`, in pydantic's format of release 0.8."""
         mark = encode(EXACT)
         if type(before) is not bytes or mark in before or mark not in stored:
             return False
@@ -437,7 +471,7 @@ class ValueType:
         return False
 
     def _only_lacks_offsets(self, before: bytes, value: Any) -> bool:
-        """Whether a value is as release 0.6 stored it. Looking at it must not count as a change."""
+        """Whether `before` is this value as release 0.6 stores it: with zones, but no offsets."""
         if not _may_name_zone(before):
             return False
         with suppress(msgspec.ValidationError, TypeError):
@@ -495,14 +529,22 @@ class ValueType:
         return purpose.has_fallback
 
     def with_misread(self, stored: bytes, before: bytes, read: bytes) -> bytes:
-        """A value that was changed in place, with its other parts as they were stored `before`.
+        """Apply a write's changes to a value that has enum members of another release.
 
-        `read` is what this release would have stored without any change. Raises TypeError.
+        Suppose `state` is stored as "returned", which our enum's `_missing_` reads as UNKNOWN. A
+        write that changes only `count` must not overwrite the state. So we merge three versions:
+
+            before   {"state": "returned", "count": 1}    in the store
+            read     {"state": "unknown",  "count": 1}    as we would store it without a change
+            stored   {"state": "unknown",  "count": 2}    after the write
+            result   {"state": "returned", "count": 2}
+
+        Raises TypeError if a dict would lose a key.
         """
         return encode(_changes_to(decode(before), decode(read), decode(stored)))
 
     def can_fetch(self, stored: Any) -> bool:
-        """False if a default does not fit its own field, as in `phone: str = None`."""
+        """Whether stored data can be read. A wrong default, as in `phone: str = None`, cannot."""
         try:
             self.fetch(stored, noting())
         except msgspec.ValidationError:
@@ -511,7 +553,10 @@ class ValueType:
 
 
 def _may_name_zone(encoded: bytes) -> bool:
-    """See `leaves.lift_zoned`. Looking for a single byte is much quicker, and mostly enough."""
+    """Whether msgpack may hold a time in a named zone, which ends like "[Europe/Paris 0]".
+
+    The search for a single byte is much quicker than the others, and rules out most data.
+    """
     return encoded.find(b"]") >= 0 and (encoded.find(b" 0]") >= 0 or encoded.find(b" 1]") >= 0)
 
 
@@ -539,6 +584,7 @@ def _check_depth(stored: bytes) -> None:
 
 
 def _check_missing(where: str, traits: Traits) -> None:
+    """Raise ConfigError if the value in a `Stored(missing=...)` does not fit its field."""
     for record in traits.records:
         for field, codec in record.fields:
             try:
@@ -552,11 +598,12 @@ def _check_missing(where: str, traits: Traits) -> None:
 
 
 def noting() -> Purpose:
-    """A purpose for `fetch` whose notes nobody else changes."""
+    """Return a new purpose for `fetch`, in which it notes missing and unknown fields."""
     return ENCODE.noting()
 
 
 def _refuse_nan(name: str) -> str:
+    # `to_json` writes NaN as 1e9999. Only the text outside of quotes counts.
     if name == "nan" or "1e9999" in "".join(name.split('"')[::2]):
         raise TypeError("NaN cannot be a key, because it does not equal itself")
     return name

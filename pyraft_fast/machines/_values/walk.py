@@ -1,4 +1,9 @@
-"""Finds the records in a value together with their data and paths. It is slow, unlike a codec."""
+"""Finds each record in a value, together with the data that it was decoded from, and its path.
+
+A decoded record no longer shows which fields its data lacked, or had in excess. Migrations, `drops`
+and `unknown_fields` need to know that. So `records_in` walks the type, the data and the value side
+by side. It is much slower than a codec, and is meant for such rare cases.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +45,7 @@ class Record(NamedTuple):
 
     @property
     def unknown(self) -> dict[Any, Any]:
-        """What its data have besides its fields."""
+        """The fields in its data that its class cannot hold."""
         return self.codec.unknown_in(self.data)
 
     def undeclared_at(self, paths: Container[str]) -> set[Any]:
@@ -72,7 +77,12 @@ def _records(
     outer: dict[Codec, str],
     homes: dict[Codec, Step],
 ) -> Iterator[Record]:
-    """`outer` has the paths of the types around the value."""
+    """Yield the records in one part of a value, outermost first.
+
+    `outer` has the paths of the types around that part. `homes` has the one path of each record, in
+    a type with too many paths to list.
+    """
+    # Data that pydantic has written do not follow our codecs, and are searched in another way.
     if isinstance(codec, Revised) and codec.former is not None and not is_marked(data):
         data = codec.for_pydantic(data)
         codec = codec.former
@@ -81,6 +91,8 @@ def _records(
             yield Record(path + FOREIGN_STEP, *record)
     if not isinstance(data, dict | list | tuple):
         return
+
+    # Give this part the path that the schema has for it.
     if codec in homes:
         path, outer = homes[codec].path, {}
     elif codec in outer:  # go on as from the outer one, without the types in between
@@ -88,17 +100,19 @@ def _records(
         outer = {other: start for other, start in outer.items() if path.startswith(start)}
     else:
         outer = outer | {codec: path}
+
     if isinstance(codec, RecordCodec):
         if isinstance(data, dict) == codec.is_array:  # a validator has read another layout
             return
         yield Record(path, codec, data, value)
-    if value is None:  # an element of a set that equals none, because its default is generated
+    if value is None:  # `_elements` has found no object for these data
         return
     for step, inner_data, inner_value in _parts(codec, data, value):
         yield from _records(step.codec, inner_data, inner_value, path + step.path, outer, homes)
 
 
 def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:
+    """Yield the direct parts of a value, each with its step and its data."""
     if isinstance(codec, Tagged):  # only the data are a pair of name and value
         pair = codec.member(data)
         if isinstance(pair, TupleCodec) and not isinstance(data, dict) and len(data) == 2:
@@ -129,7 +143,12 @@ def _fields(codec: RecordCodec, data: dict[str, Any], record: Any) -> Iterator[P
 
 
 def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Part]:
-    if isinstance(items, set | frozenset):  # stored in another order
+    """Pair the data of each element with its object.
+
+    A set has another order than its data, so we decode each element again, and look it up. That
+    gives None if the element gets a generated default, since the two then differ.
+    """
+    if isinstance(items, set | frozenset):
         members = {item: item for item in items}
         copies = decode(encode(data))  # `lift` may reuse its data
         items = [members.get(codec.item.lift(item, ENCODE)) for item in copies]

@@ -1,15 +1,39 @@
-"""A `Codec` is a tree that follows a type, with one class for each kind of type.
+"""The codecs of the common types, which convert a machine's values to msgpack and back.
 
-It has two passes. `lower` checks a value and turns it into data that msgspec encodes faithfully.
-`lift` turns decoded data back, fills in defaults, and notes what the data lack or have in excess.
-The state, arguments and answers differ only in the `Purpose` of the pass.
+A `Codec` handles one annotated type, and holds the codecs of its parts. `tree` builds them.
 
-`write` and `read` do the same straight to and from msgpack. They only walk through records and
-containers that are just as declared. Every leaf and every irregular part goes to `lower` or `lift`,
-so no rule exists twice.
+    base         the interface, and constraints such as `Gt(0)`
+    scalars      *leaves*, which have no parts: numbers, texts, times and enums; also `Any`
+    containers   lists, sets, tuples and dicts
+    record       *records*, which have named fields: dataclasses, pydantic's *models* and the like
+    choice       unions
 
-The layout is msgspec's own wherever it has one. `tree` builds codecs. The kinds that need not be
-compiled are in `rare_codecs`, `model_codecs`, `members`, `revised` and `foreign`.
+`lower` checks a *value*, such as `Order("pen", 3)`, and turns it into *data* that msgspec encodes
+faithfully, such as `{"item": "pen", "count": 3}`. `lift` turns decoded data back, and fills in
+defaults. The layout is msgspec's own wherever it has one, and must not change, since it is stored.
+
+`write` and `read` are fast paths, straight to and from msgpack. They handle only *regular* records
+and containers, which have exactly the declared class and fields. Everything else goes to `lower` or
+`lift`, so no rule exists twice.
+
+All threads share the codecs. Each pass brings a `Purpose`, whose main flags are:
+
+    is_stored     the data go into or come out of a machine's state
+    is_strict     a value is being stored, and is refused unless it can be read again
+    is_call       the data are the arguments of a command
+    is_argument   a node is reading those, so the program's validators and `__post_init__` run
+    is_text       they come from a Redis client, as text or JSON
+    is_answer     the data are a command's result
+    is_shown      a Redis client or a person gets that
+    is_local      a caller in this process gets it, so it is copied and never encoded
+    is_key        equal values must give equal data, as 1.50 and 1.5 do in a key
+    is_legacy     release 0.6 of pyraft-fast must be able to read the data
+    takes_notes   `lift` records in the purpose whether the data had too few fields or too many
+    carrier       an `UnknownFields`, which preserves fields that only another release declares
+
+These modules are compiled with Cython, which is why they prefer loops to generators, and test
+`type(x) is list` before `isinstance`. The codecs that need not be compiled are in `rare_codecs`,
+`model_codecs`, `members`, `revised` and `foreign`.
 """
 
 from pyraft_fast.machines._values.codecs.base import Checked, Codec

@@ -1,5 +1,5 @@
 # cython: wraparound=False
-"""What all codecs share."""
+"""The interface of all codecs, and the wrapper that adds constraints to one."""
 
 from __future__ import annotations
 
@@ -24,42 +24,50 @@ from pyraft_fast.machines._values.purpose import (
 )
 
 SEQUENCES: Final = (list, tuple, set, frozenset)
+# The classes that may stand for a list. They include the views of a machine's dict.
 LISTED: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
 
 
 def inside(error: Exception, step: str) -> ValidationError:
-    """An error with one more step at the start of its path, in msgspec's notation."""
+    """Return the error with `step` at the start of its path, in msgspec's notation.
+
+    Each codec adds its step as an error passes through it, so `$.count` grows to `$[2].count` and
+    then to `$.lines[2].count`.
+    """
     text, _, path = str(error).partition(" - at `$")
     return ValidationError(f"{text} - at `${step}{path or '`'}")
 
 
 def unexpected(name: str, data: Any) -> ValidationError:
-    """The error for data of another kind."""
+    """Build the error for data that are not of the kind `name`, such as "array"."""
     return ValidationError(f"Expected `{name}`, got `{type(data).__name__}`")
 
 
 class Codec:
-    """One type."""
+    """Converts the values of one type. Subclasses must implement `lower` and `lift`."""
 
     def __init__(self) -> None:
-        self.bare: Any = self  # without its constraints
-        self.is_mutable = False
+        self.bare: Any = self  # the codec inside any `Checked` wrappers
+        self.is_mutable = False  # a value itself can be changed in place, whatever its parts
         self.is_foreign = False  # msgspec does not know the type
 
     def children(self) -> abc.Iterable[Codec]:
-        """The bare types directly inside."""
+        """Return the codecs of the direct parts, without their constraints."""
         return ()
 
     def walk(self, seen: set[Codec]) -> Iterator[Codec]:
-        """This type and all types inside it, each once."""
+        """Iterate over this codec and all inside it. Skips those in `seen`, and adds the rest."""
         return iter(_reachable(self, seen, []))
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        """Data for msgspec. Raises ValidationError or TypeError if they would not come back."""
+        """Return a value's data. Raises ValidationError or TypeError if it would not come back."""
         raise NotImplementedError
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
-        """The value in decoded data. Raises ValidationError."""
+        """Return the value that decoded data stand for. Raises ValidationError.
+
+        If they are stored data, the value may take over their dicts and change them.
+        """
         raise NotImplementedError
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
@@ -71,11 +79,19 @@ class Codec:
         return self.lift(source.take(), purpose)
 
     def fits(self, value: Any) -> bool:
-        """Whether a value is certainly just what `lift` would make of its data."""
+        """Whether a value certainly has the declared classes throughout, and needs no conversion.
+
+        Callers take shortcuts for such a value, so False is always a safe answer.
+        """
         return False
 
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
-        """A value of another class, such as a dict for a dataclass, counts as what it reads as."""
+        """Lower a value that lacks the declared class, such as a dict in place of a dataclass.
+
+        Before it is stored, we convert it to the declared type by encoding it and reading it back,
+        which raises if it does not fit. An argument or answer goes as it is, since its receiver
+        does that.
+        """
         if purpose.is_strict:
             strictly = LEGACY_STORE if purpose.is_legacy else STORE
             return self.lower(self.lift(decode(encode(value)), strictly), purpose)
@@ -92,7 +108,12 @@ def _reachable(codec: Codec, seen: set[Codec], found: list[Codec]) -> list[Codec
 
 
 class Checked(Codec):
-    """A type with constraints. For an argument, `check` may return another value."""
+    """Wraps a codec with constraints, as in `Annotated[int, Gt(0)]`.
+
+    They apply only if the purpose `has_limits`, so a stored value can still be loaded after the
+    program has tightened them. `check` raises or returns the value, which an argument's validator
+    may have replaced. `legacy_check` judges as release 0.6 does.
+    """
 
     def __init__(
         self, inner: Codec, check: Callable[[Any], Any], legacy_check: Callable[[Any], Any]
@@ -125,7 +146,11 @@ class Checked(Codec):
 
 
 def shaped_like(value: Any, items: list[Any]) -> Any:
-    """Lowered items as a tuple if the value is one, and in order if it is a set."""
+    """Return the lowered `items` of a container: as a tuple for a tuple, and else as a list.
+
+    The items of a set are sorted. Its own order differs between processes, and equal sets must give
+    equal bytes.
+    """
     if isinstance(value, (set, frozenset)):
         is_natural = set(map(type, items)) in ({str}, {int})  # `rank` would give the same order
         items.sort(key=None if is_natural else rank)

@@ -1,5 +1,14 @@
 # cython: wraparound=False
-"""The codec of unions whose alternatives can be told apart by their data."""
+"""The codec of unions whose alternatives can be told apart by their data.
+
+Data are a scalar, an array or a map. In `int | list[int] | Order`, that alone identifies the
+alternative. In `Cat | Dog` both are maps, so each gets a *tag*:
+
+    {"@type": "Dog", "name": "Rex"}
+
+Only records have room for a tag. A union such as `list[int] | set[int]` needs `rare_codecs.Tagged`
+instead.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +39,11 @@ from pyraft_fast.machines._values.purpose import (
 
 
 class Choice(Codec):
-    """A union in which some alternatives have parts. Several dataclasses get a tag.
+    """A union in which some alternatives have parts. Raises TypeError if two look alike.
 
-    `names` has the tags that are not the names of their classes.
+    `members` are the codecs of the alternatives, with all scalars merged into one. A record's tag
+    is the name of its class, unless `names` has another, or it is a msgspec struct with a tag of
+    its own.
     """
 
     def __init__(self, members: list[Codec], names: dict[Codec, Any]) -> None:
@@ -42,6 +53,8 @@ class Choice(Codec):
         self._classes: dict[type, RecordCodec] = {}
         self._heads: dict[RecordCodec, bytes] | None = None
         self._named: dict[str, Codec] = {}  # by their value for TAG
+
+        # Group the alternatives by the kind of their data. Those that share a group need tags.
         self._scalars: list[Any] = []
         self._arrays: list[Any] = []
         self.maps: list[Any] = []
@@ -55,7 +68,7 @@ class Choice(Codec):
                     self._add_tag(member, names.get(member))
 
     def _alike(self, member: Codec) -> list[Any]:
-        """The alternatives whose data have the same form as this one's."""
+        """Return the group that an alternative belongs in: the scalars, arrays or maps."""
         if isinstance(member, Scalar):
             return self._scalars
         if isinstance(member, RecordCodec):
@@ -63,10 +76,12 @@ class Choice(Codec):
         return self._arrays if isinstance(member, ItemsCodec | TupleCodec) else self.maps
 
     def _add_tag(self, member: Any, name: str | None) -> None:
+        """Choose an alternative's tag. Raises TypeError if it cannot have a unique one."""
         if not isinstance(member, RecordCodec) or (
             not member.tag and (member.is_array or issubclass(member.cls, dict))
         ):
             raise TypeError("the alternatives look alike once they are stored")
+
         tag = member.tag or {TAG: name or member.cls.__name__}
         if tag in self.tags.values():
             raise TypeError("two alternatives have the same name")
@@ -85,7 +100,7 @@ class Choice(Codec):
         return self.lower_unlisted(value, purpose)
 
     def lower_unlisted(self, value: Any, purpose: Purpose) -> Any:
-        """Lower a value that is none of the records."""
+        """Lower a value that is not an instance of any of the union's record classes."""
         if self.tags and models.is_record(type(value)):
             raise TypeError(f"{type(value).__name__} is not a member of the declared union")
         codec = self.member(value)
@@ -95,6 +110,7 @@ class Choice(Codec):
         if (value is None or type(value) is list) and not self.tags:
             self.member(value).write(value, out, purpose)
             return
+
         record = self._classes.get(type(value))
         if record is not None:
             head = self._record_heads()[record]
@@ -103,6 +119,7 @@ class Choice(Codec):
         Codec.write(self, value, out, purpose)
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
+        # If only one alternative is an array, a look at the next header is enough.
         if len(self._arrays) == 1:
             start = source.position
             is_array = source.begin_array() >= 0
@@ -110,6 +127,8 @@ class Choice(Codec):
             if is_array:
                 codec = self._arrays[0]
                 return codec.read(source, purpose)
+
+        # Try each record's fast path. One that does not match leaves the reader where it was.
         for record, head in self._record_heads().items():
             value = record.read_regular(head, source, purpose)
             if value is not None:
@@ -117,7 +136,10 @@ class Choice(Codec):
         return Codec.read(self, source, purpose)
 
     def _record_heads(self) -> dict[RecordCodec, bytes]:
-        """Made on first use, since a record that contains this union gets its fields later."""
+        """Return the bytes with which each record begins: its header and its tag.
+
+        They are made on first use, since a record that contains this union gets its fields later.
+        """
         if self._heads is None:
             self._heads = {
                 record: record.head_with(self.tags.get(record, record.tag))
@@ -134,6 +156,10 @@ class Choice(Codec):
         return False
 
     def _tagged(self, codec: Codec, data: Any, value: Any) -> Any:
+        """Add the tag to a record's data, if it needs one. A struct has added its own already.
+
+        `data is value` if the record's codec has passed the object through unchanged.
+        """
         tag = self.tags.get(codec)
         if tag is None or TAG not in tag or not (data is value or isinstance(data, dict)):
             return data
@@ -148,10 +174,14 @@ class Choice(Codec):
         else:
             is_map = type(data) is dict or isinstance(data, abc.Mapping)
             alike = self.maps if is_map else self._scalars
+
         if not alike:
-            return self.members[0]  # which says what is wrong
+            return self.members[0]  # it will refuse the data, with a helpful message
         if len(alike) == 1:
             return alike[0]  # type: ignore[no-any-return]
+
+        # Several records qualify. If all have our tags, one lookup finds the right one. Structs
+        # choose the field for their tags themselves, so those are compared one by one.
         name = data.get(TAG) if type(data) is dict and len(self._named) == len(alike) else None
         if type(name) is str and name in self._named:
             return self._named[name]

@@ -1,5 +1,9 @@
 # cython: wraparound=False
-"""The codecs of lists, sets, tuples and dicts."""
+"""The codecs of lists, sets, tuples and dicts.
+
+Most of the care here goes into keys and the elements of sets. Two that differ must never come back
+as one, since an item would vanish in silence.
+"""
 
 from __future__ import annotations
 
@@ -33,13 +37,18 @@ from pyraft_fast.machines._values.purpose import (
     Purpose,
 )
 
+# Ends the message for stored keys or elements that have become equal when loaded.
 MERGED: Final = "differ only in a field that this release lacks or does not compare"
-# Where None is the key "null", these strings get one more backslash.
+# The texts that `escape_null` gives one more backslash.
 NULL_LIKE: Final = re.compile(r"\\*null")
 
 
 class ItemsCodec(Codec):
-    """A list, a set, or a tuple of any length."""
+    """A list, set, deque, or tuple of any length. All are stored as arrays.
+
+    `item` is the codec of the elements without their constraints, and `_item` the one with them.
+    The other containers follow the same convention.
+    """
 
     def __init__(self, cls: Any, item: Codec) -> None:
         Codec.__init__(self)
@@ -51,7 +60,7 @@ class ItemsCodec(Codec):
         return (self.item,)
 
     def elements(self, data: Any) -> Any:
-        """The part of decoded data that stands for the items."""
+        """Return the items in decoded data. A deque's codec overrides this to skip `maxlen`."""
         return data
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
@@ -69,6 +78,7 @@ class ItemsCodec(Codec):
         if type(value) is not self.cls or not self._is_sequence:
             Codec.write(self, value, out, purpose)
             return
+
         at = 0
         out.begin_array(len(value))
         try:
@@ -81,6 +91,7 @@ class ItemsCodec(Codec):
         count = source.begin_array() if self._is_sequence else -1
         if count < 0:
             return Codec.read(self, source, purpose)
+
         items: list[Any] = []
         try:
             while len(items) < count:
@@ -100,12 +111,14 @@ class ItemsCodec(Codec):
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if type(data) is not list and not isinstance(data, SEQUENCES):
             raise unexpected("array", data)
+
         items: list[Any] = []
         try:
             for item in data:
                 items.append(self._item.lift(item, purpose))
         except ValidationError as error:
             raise inside(error, f"[{len(items)}]") from None
+
         if self.cls is list:
             return items
         container = self.cls(items)
@@ -114,7 +127,12 @@ class ItemsCodec(Codec):
         return container
 
     def _has_merged(self, data: Any, container: Any, purpose: Purpose) -> bool:
-        """Whether stored elements that differ have become equal."""
+        """Whether stored elements that differ have become equal.
+
+        Suppose a newer release has stored {Seat(row=1, deck=1), Seat(row=1, deck=2)}, and our
+        `Seat` has no `deck`. We would load one seat, and the next write would delete the other.
+        Mere duplicates, as in a client's [1, 1], are harmless.
+        """
         if not purpose.is_stored or isinstance(self.item, Scalar):
             return False
         if purpose.has_unknown:
@@ -178,6 +196,7 @@ class TupleCodec(Codec):
         return True
 
     def _each(self, parts: Any, purpose: Purpose, lowers: bool) -> Any:
+        """Lower or else lift each part with the codec for its position."""
         items: list[Any] = []
         try:
             for codec in self._items:
@@ -189,7 +208,11 @@ class TupleCodec(Codec):
 
 
 class MapCodec(Codec):
-    """A dict. Keys that are records or sets become JSON text."""
+    """A dict inside a value.
+
+    A key that is a record or a set lowers to a dict or a list, which cannot be a key. So it is
+    stored as the JSON text of those data.
+    """
 
     def __init__(self, key: Codec, item: Codec) -> None:
         Codec.__init__(self)
@@ -197,7 +220,9 @@ class MapCodec(Codec):
         self.is_mutable = True
         self._has_parts = not isinstance(self.key, Scalar)
         self._escapes_null = mistakes_none(self.key)
-        # Such keys are their own data, so no two of them can become one.
+
+        # Plain `str` and `int` keys are their own data, so no two of them can become one. Only they
+        # take the fast paths.
         is_regular = type(self) is MapCodec and type(key) is Scalar and self.key.hint in (str, int)
         self._key_class = self.key.hint if is_regular else None
 
@@ -207,6 +232,8 @@ class MapCodec(Codec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if type(value) is not dict and not isinstance(value, abc.Mapping):
             return self.lower_other(value, purpose)
+
+        # A key of another class than the declared one is converted, and may then collide.
         data, may_merge = {}, False
         try:
             for key, item in value.items():
@@ -267,17 +294,21 @@ class MapCodec(Codec):
         return True
 
     def _lower_key(self, key: Any, purpose: Purpose) -> Any:
+        """Return a key's data, in a form that can itself be a key."""
         data = self._key.lower(key, RETURN if purpose.is_local and self._has_parts else purpose)
         if self._escapes_null and purpose.is_call:
             return escape_null(data)
         if type(data) is str:
             return data
+
         try:
             hash(data)
         except TypeError:
             return to_json(data)
+
         if purpose.is_call and (data is None or isinstance(data, (float, bool, tuple))):
-            # The log has no such keys. As text, 1.5 would change if the type is `float | str`.
+            # The arguments in the log cannot have such keys, so we send their text. That is safe
+            # only if it reads back as the same key: in `float | str`, "1.5" would stay a string.
             text = repr(data) if isinstance(data, float) else to_json(data)
             try:
                 return text if self._lift_key(text, CALL) == key else data
@@ -300,7 +331,8 @@ class MapCodec(Codec):
 
     def _lift_key(self, key: Any, purpose: Purpose) -> Any:
         if type(key) is str and self._has_parts and key.startswith(("[", "{")):
-            is_data = purpose.is_stored or purpose.is_answer  # but JSON has other forms of leaves
+            # Leaves inside JSON are spelled as in a call, even if the dict itself is stored.
+            is_data = purpose.is_stored or purpose.is_answer
             return self._key.lift(from_json(key), CALL if is_data else purpose)
         if type(key) is str and self._escapes_null and purpose.is_call:
             key = unescape_null(key)
@@ -314,7 +346,10 @@ def mistakes_none(codec: Codec) -> bool:
 
 
 def escape_null(data: Any) -> Any:
-    """Give None the name "null", and the text "null" another."""
+    """Spell a key as text, so that None and the string "null" stay apart.
+
+    None becomes "null". The string "null", with any backslashes before it, gets one more.
+    """
     if data is None:
         return "null"
     return "\\" + data if type(data) is str and NULL_LIKE.fullmatch(data) else data

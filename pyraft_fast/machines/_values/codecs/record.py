@@ -1,5 +1,20 @@
 # cython: wraparound=False
-"""The codec of classes with named fields."""
+"""The codec of records: dataclasses, attrs classes, structs, named tuples and typed dicts.
+
+A record's data are a map of its fields. Named tuples, and msgspec structs with `array_like`, are
+arrays instead. `model_codecs` has the subclasses for pydantic.
+
+Data outlive the class that wrote them. So `lift` gives a missing field its default, and tolerates
+*unknown* fields, which the class does not declare. A field may also be renamed:
+
+    subject: Annotated[str, Stored(name="title")]
+
+Its *stored name* is then "title", in the state and between Python processes. Redis clients use its
+*own* or *shown* name, "subject".
+
+Throughout, `entries` are a record's data by stored name, `fields` are its values by attribute, and
+`items` are either of these in the order of declaration, with UNSET for an absent one.
+"""
 
 from __future__ import annotations
 
@@ -34,18 +49,22 @@ GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydanti
 
 
 class Slot:
-    """A field of a record with its codec."""
+    """A field of a record, with its codec and its names ready for the fast paths."""
 
     def __init__(self, field: Any, codec: Codec, is_positional: bool) -> None:
         self.field, self.codec = field, codec
-        self.name = sys.intern(field.name)  # as the names of attributes are
+        self.name = sys.intern(field.name)  # so that it is the very key in a `__dict__`
         self.stored_name = field.stored_name
         self.encoded_name = b"" if is_positional else encode(field.stored_name)
         self.shown_name = field.own_name or field.stored_name
 
 
 class RecordCodec(Codec):
-    """A class with named fields; see `records`. `rebuild` makes an instance from a dict of them."""
+    """Converts the instances of one record class.
+
+    `rebuild` makes an instance from a dict of its fields. It is None for a TypedDict, whose values
+    are such dicts already.
+    """
 
     def __init__(self, cls: Any, rebuild: Callable[[dict[str, Any]], Any] | None) -> None:
         Codec.__init__(self)
@@ -55,9 +74,14 @@ class RecordCodec(Codec):
         self.takes_any_field = self._is_model and cls.model_config.get("extra") == "allow"
         config = getattr(cls, "__struct_config__", None)
         self._forbids_unknown = bool(config and config.forbid_unknown_fields)
+
+        # `TreeBuilder` sets the tag of a struct, these four flags, and the hook `post_init`. With
+        # `shows_itself`, the class decides which fields Redis clients see. With `has_extras`, a
+        # model needs more than its fields to be complete, such as private attributes.
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
-        self.may_omit = False  # `omit` has to see the fields
+        self.may_omit = False  # whether a subclass needs `omit` to be called
+
         self._takes_init_vars = records.takes_init_vars(cls)
         self.post_init: Any = None
         self.checks = records.checks_of(cls, rebuild)
@@ -65,7 +89,7 @@ class RecordCodec(Codec):
         self.set_fields([])
 
     def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
-        """Give it its fields, which may refer to this very codec."""
+        """Set the fields. This is a separate step, since they may refer to this very codec."""
         self.fields = [(field, codec.bare) for field, codec in fields]
         self._slots = [Slot(field, codec, self.is_array) for field, codec in fields]
         self._names = tuple([slot.name for slot in self._slots])
@@ -94,6 +118,8 @@ class RecordCodec(Codec):
         return [codec for _, codec in self.fields]
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
+        # Compiled calls have no recursion limit. `descend` supplies one, so that a value that
+        # contains itself raises an error and does not overflow the stack.
         if type(value) is not self._class or (purpose.is_shown and self.shows_itself):
             return descend(getattr(self, "lower_other"), value, purpose)  # noqa: B009 - it is cpdef
         if self.is_recursive:
@@ -101,9 +127,14 @@ class RecordCodec(Codec):
         return self._lower_fields(value, purpose)
 
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
+        """Lower a stand-in for the declared class: a dict, a tuple, or another kind of record.
+
+        An instance of a subclass is refused, except in an answer, since it would lose its class.
+        """
         if not purpose.is_answer and self.cls in type(value).__mro__:
             name, base = type(value).__name__, self.cls.__name__
             raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
+
         given = type(value)
         is_record = not isinstance(value, dict) and models.is_record(given)
         is_named = is_record or isinstance(value, dict)
@@ -113,19 +144,24 @@ class RecordCodec(Codec):
             value = self._lower_by_position(value, purpose)
         elif is_named and self.takes_stored_names(purpose):
             value = self._lower_to_stored_names(value, purpose)
+
         data = Codec.lower_other(self, value, purpose)
         if is_record and purpose.warns and self._class is not dict:
             notices.warn_other_class(given, self.cls)
         return data
 
     def takes_stored_names(self, purpose: Purpose) -> bool:
-        """Whether data for another Python process may have other names than the classes."""
+        """Whether the data pass between Python processes, and have a renamed field at any depth."""
         if self.is_array or purpose.is_shown or not (purpose.is_call or purpose.is_answer):
             return False
         return any(getattr(codec, "stored_names", None) for codec in self.walk(set()))
 
     def _lower_to_stored_names(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
-        """Rename the fields before they are sent. To the receiver, `fee` may be a removed field."""
+        """Lower a stand-in for sending, with each field under its stored name.
+
+        The receiver cannot do the renaming. If `fee` is stored as "fee_cents", it must assume that
+        a "fee" in the data is an older field that has been removed.
+        """
         entries = records.fields_in(value)
         entries = self._with_stored_names(
             entries if isinstance(value, dict) else self.tag | entries
@@ -136,13 +172,18 @@ class RecordCodec(Codec):
         return entries
 
     def _lower_by_position(self, value: Any, purpose: Purpose) -> tuple[Any, ...]:
-        """The items of a tuple, or of another NamedTuple unless its fields are in another order."""
+        """Lower a tuple that stands in for a record that is stored as an array.
+
+        Raises TypeError for a named tuple that has our fields in other positions, since
+        `(lon, lat)` would come back as `(lat, lon)`.
+        """
         for name, own in zip(getattr(value, "_fields", ()), self._names, strict=False):
             if name != own and (name in self._names or own in value._fields):
                 raise TypeError(
                     f"this {type(value).__name__} has {name!r}, where the declared "
                     f"{self.cls.__name__} has {own!r}: make one of the declared class from it"
                 )
+
         if self.tag:
             return tuple(value)
         pairs = zip(self._slots, value, strict=False)
@@ -150,10 +191,16 @@ class RecordCodec(Codec):
         return (*items, *value[len(items) :])
 
     def _lower_by_name(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
-        """The fields of a dict or of another class, such as an earlier version of this one."""
+        """Lower the fields of a dict or of another class, such as an earlier version of this one.
+
+        Raises TypeError if it has a field that we lack and also lacks one of ours. That suggests a
+        typo or a rename, after which a default would silently replace the real value.
+        """
         entries, lacking = records.fields_in(value), []
         unused = {*entries} - {*self.tag, TAG}
-        if hasattr(value, "__dict__") and not isinstance(value, dict):  # as after `old.due = 5`
+
+        # A migration may set a new field on an instance of the old class, as in `old.due = 5`.
+        if hasattr(value, "__dict__") and not isinstance(value, dict):
             added = records.own_attributes(value) - entries.keys()
             for slot in self._slots:
                 if slot.name in added and slot.stored_name not in entries:
@@ -168,6 +215,7 @@ class RecordCodec(Codec):
                 entries |= {name: slot.codec.lower(entries[name], purpose) for name in names}
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
+
         if unused and lacking and not self.has_extras:
             raise TypeError(
                 f"this {type(value).__name__} has {min(unused, key=str)!r}, where the declared "
@@ -176,13 +224,14 @@ class RecordCodec(Codec):
         return entries
 
     def lower_fields(self, value: Any, purpose: Purpose) -> Any:
-        """Lower a value that has the right class."""
+        """Lower a value of the declared class. Unlike `_lower_fields`, Python can call this."""
         return self._lower_fields(value, purpose)
 
     def _lower_fields(self, value: Any, purpose: Purpose) -> Any:
         data, is_short, items = self.tag.copy(), False, self._items_of(value)
         if self.may_omit and not purpose.is_legacy:
             self.omit(value, items, purpose)
+
         for at, slot in enumerate(self._slots):
             if items[at] is UNSET:
                 is_short = is_short or slot.field.has_default or _is_required(slot.field, purpose)
@@ -194,12 +243,17 @@ class RecordCodec(Codec):
                 data[name] = slot.codec.lower(items[at], purpose)
             except ValidationError as error:
                 raise inside(error, f".{slot.shown_name}") from None
+
         if purpose.is_strict or purpose.is_call:
             self._check_whole(value, purpose)
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
-        if is_short and purpose.is_strict:  # what is stored must depend on no default
+
+        # A stored record must not depend on defaults, which a later release may change. A round
+        # trip fills them in, or raises if a required field is absent.
+        if is_short and purpose.is_strict:
             return Codec.lower_other(self, data, purpose)
+
         if purpose.carrier is not None:
             purpose.carrier.lowered(self, value, data)
         return tuple(data.values()) if self.is_array else data
@@ -213,6 +267,7 @@ class RecordCodec(Codec):
         items = self._regular_items(value, purpose)
         if items is None:
             return False
+
         at = 0
         out.put_encoded(head)
         try:
@@ -221,17 +276,20 @@ class RecordCodec(Codec):
                 slot.codec.write(items[at], out, purpose)
         except ValidationError as error:
             raise inside(error, f".{self._slots[at].shown_name}") from None
+
         if purpose.is_strict or purpose.is_call:
             self._check_whole(value, purpose)
         return True
 
     def _regular_items(self, value: Any, purpose: Purpose) -> list[Any] | None:
+        """Return the values of the fields, or None if this value or purpose needs `lower`."""
         if type(value) is not self._class or self.is_recursive or purpose.carrier is not None:
             return None
         if purpose.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
             return None
         if self.has_extras and getattr(value, EXTRA):
             return None
+
         items = self._items_of(value)
         if self.may_omit and not purpose.is_legacy:
             self.omit(value, items, purpose)
@@ -245,12 +303,16 @@ class RecordCodec(Codec):
         return Codec.read(self, source, purpose) if record is None else record
 
     def read_regular(self, head: bytes, source: Reader, purpose: Purpose) -> Any:
-        """Read data that have just the declared fields, in order. Returns None for other data."""
+        """Read data that have just the declared fields, in order. Returns None for other data.
+
+        In that case the reader stays where it was. `head` is a result of `head_with`.
+        """
         if self.is_recursive or purpose.carrier is not None or purpose.is_strict or purpose.is_call:
             return None
         start = source.position
         if not source.take_if(head):
             return None
+
         fields = self._blank.copy()
         try:
             for slot in self._slots:
@@ -260,6 +322,7 @@ class RecordCodec(Codec):
                 fields[slot.name] = slot.codec.read(source, purpose)
         except ValidationError as error:
             raise inside(error, f".{slot.stored_name}") from None
+
         record = fields if self._rebuild is None else self._rebuild(fields)
         return self.lift_extras(record, {}) if self.has_extras else record
 
@@ -280,7 +343,7 @@ class RecordCodec(Codec):
                 raise TypeError(f"this {self.cls.__name__} has {name!r} twice, once as an extra")
 
     def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
-        """Put UNSET in place of the items that only stand for a field that was left out."""
+        """Let a subclass leave fields out of the data, by setting them to UNSET in `items`."""
 
     def fits(self, value: Any) -> bool:
         if type(value) is not self._class or self.has_extras or self.is_recursive:
@@ -308,7 +371,7 @@ class RecordCodec(Codec):
         return [entries.get(name, UNSET) for name in self._names] if items is None else items
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
-        """Add what a model has besides its fields."""
+        """Let a model's codec add to `data`: extra fields, and the list of those that are set."""
 
     def by_name(self, data: Any) -> dict[str, Any]:
         """The fields in decoded data, by their stored names."""
@@ -322,34 +385,37 @@ class RecordCodec(Codec):
         return dict(zip(names, data, strict=False))
 
     def unknown_in(self, data: Any) -> dict[Any, Any]:
-        """What decoded data have besides the fields, by name or by position."""
+        """Return the fields in decoded data that an instance cannot hold, by name or position."""
         if self.is_array:
             count = len(self.tag) + len(self._slots)
             return dict(enumerate(data[count:], count))
         return {} if self.takes_any_field else self.undeclared_in(data)
 
     def undeclared_in(self, data: dict[str, Any]) -> dict[Any, Any]:
-        """The same for data with names, including the extra fields of a model that allows any."""
+        """Return the entries that the class does not declare, even if it allows extra fields."""
         return {name: item for name, item in data.items() if name not in self._known}
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if purpose.is_argument:
             return self.lift_argument(data, purpose)
+
         fields = self._lift_fields(data, purpose)
         record = fields if self._rebuild is None else self._rebuild(fields)
         if purpose.is_strict and self.post_init is not None:
             records.check_struct(record)
+
         if purpose.carrier is not None:
             # `_lift_fields` reuses only the data that have exactly the known fields.
             purpose.carrier.lifted(self, record, {} if fields is data else self.unknown_in(data))
         return self.lift_extras(record, data) if self.has_extras or purpose.is_call else record
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        """Lift an argument, which the class may refuse."""
+        """Lift a command's argument, and check its tag, its unknown fields and its hook."""
         record = self.make(self._lift_fields(data, purpose))
         entries = self.by_name(data)
         if purpose.is_text:
             notices.warn_unconverted(self.cls)
+
         for name, tag in self.tag.items():
             if entries.get(name, tag) != tag:
                 raise ValidationError(f"Invalid value {entries[name]!r:.100} - at `$.{name}`")
@@ -357,6 +423,7 @@ class RecordCodec(Codec):
             known = {*self.tag, *self.stored_names, *[slot.stored_name for slot in self._slots]}
             for name in entries.keys() - known:
                 raise ValidationError(f"Object contains unknown field `{name}`")
+
         if self.post_init is not None:
             try:
                 self._run_hook(record, entries, purpose)
@@ -365,14 +432,18 @@ class RecordCodec(Codec):
         return record
 
     def _run_hook(self, record: Any, data: dict[str, Any], purpose: Purpose) -> None:
-        """Let the hook complete a Redis client's argument, or check a copy of a Python caller's."""
+        """Run an argument's `__post_init__`, so that it takes effect exactly once.
+
+        A Redis client's JSON has never been through the hook, which may complete it. A Python
+        caller's instance has, so the hook gets a copy, and can only refuse it.
+        """
         if purpose.is_legacy or not self._takes_init_vars:
             self.post_init(record if purpose.is_text else copy.deepcopy(record))
         elif purpose.is_text:  # a Python caller's `InitVar` is gone once its hook has run
             self.post_init(record, *records.init_vars_in(self.cls, data))
 
     def lift_extras(self, record: Any, data: dict[str, Any]) -> Any:
-        """Complete a model with what it has besides its fields."""
+        """Let a model's codec restore extra fields and private attributes. Returns the record."""
         return record
 
     def make(self, fields: dict[str, Any]) -> Any:
@@ -380,11 +451,12 @@ class RecordCodec(Codec):
         return fields if self._rebuild is None else self._rebuild(fields)
 
     def lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
-        """The values of the fields by their names."""
+        """Return the values of the fields by attribute, with defaults for those that are absent."""
         return self._lift_fields(data, purpose)
 
     def _lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
         entries = data if type(data) is dict and not self.is_array else self.by_name(data)
+
         # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
         may_keep = purpose.is_stored and not self._is_renamed
         if self.stored_names and (purpose.is_strict or purpose.is_text):
@@ -393,6 +465,7 @@ class RecordCodec(Codec):
         if items is None:
             fields = self._blank.copy()
             items = [entries.get(slot.stored_name, UNSET) for slot in self._slots]
+
         known = len(self.tag)
         for at, slot in enumerate(self._slots):
             if items[at] is UNSET:
@@ -405,12 +478,18 @@ class RecordCodec(Codec):
             if value is not items[at] or fields is not entries:
                 fields[slot.name] = value
             known += 1
+
+        # Entries that are left over are unknown fields, unless they are our own two markers.
         if len(data) > known and purpose.takes_notes and not self.takes_any_field:
             purpose.has_unknown |= len(data) > known + (TAG in entries) + (GIVEN in entries)
         return fields
 
     def _with_stored_names(self, entries: dict[str, Any], is_text: bool = False) -> dict[str, Any]:
-        """JSON, and a dict in place of an instance, may have the class's own names."""
+        """Translate the class's own names, which JSON or a stand-in dict may use, to stored ones.
+
+        Redis clients always use the own names. Other entries are translated only if one of their
+        keys cannot be a stored name, since they may have been translated already.
+        """
         taken = {slot.stored_name for slot in self._slots}
         if not (is_text or entries.keys() & (self.stored_names.keys() - taken)):
             return entries
@@ -418,6 +497,7 @@ class RecordCodec(Codec):
 
 
 def _is_required(field: records.RecordField, purpose: Purpose) -> bool:
+    """Whether data must have a field. Release 0.6 also requires some `NotRequired` keys."""
     return field.is_required or (purpose.is_legacy and field.was_required)
 
 
@@ -426,10 +506,15 @@ def _fill(fields: dict[str, Any], field: records.RecordField, purpose: Purpose) 
     if purpose.takes_notes:
         purpose.lacks_default |= field.has_default
         purpose.lacks_generated |= field.is_generated
+
+    # A probe only asks whether the program's factory would run, so it stops before that.
     if _is_required(field, purpose) or (field.is_generated and purpose.is_probe):
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
     if purpose.is_answer and field.has_default:
         notices.warn_lacking(field.name)
+
+    # `Stored(missing=...)` is meant for data from before the field existed. A Redis client that
+    # leaves the field out is making a new record, so it gets the default if there is one.
     if field.missing is not UNSET and not (purpose.is_text and field.default):
         fields[field.name] = copy.deepcopy(field.missing)
     elif field.default is None:

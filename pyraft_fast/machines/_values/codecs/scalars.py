@@ -1,5 +1,10 @@
 # cython: wraparound=False
-"""The codecs of types without parts, and of Any."""
+"""The codecs of types without parts, and of Any.
+
+Most scalars are their own data, and msgspec encodes them. This module handles the cases in which
+that would change a value. For example, msgpack moves a datetime to UTC, and msgspec reads the text
+of a Decimal as a float if the union has both. It also gives equal keys the same data.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +46,8 @@ CLASSES: Final = {
     kinds.TimeType: time, kinds.TimeDeltaType: timedelta, kinds.DecimalType: Decimal,
     kinds.UUIDType: UUID,
 }  # fmt: skip
-SPELLED: Final = (float, datetime, Decimal, time)  # other values are their own data
+# The classes whose values may need a special spelling or a check, depending on the purpose.
+SPELLED: Final = (float, datetime, Decimal, time)
 
 
 def _alternatives_of(hint: Any) -> list[Any]:
@@ -50,7 +56,7 @@ def _alternatives_of(hint: Any) -> list[Any]:
     alternatives = []
     for part in getattr(info, "types", [info]):
         part = getattr(part, "type", part)
-        # While time is frozen, msgspec does not recognize these two; see `Real`.
+        # While a test uses freezegun, msgspec does not recognize the real datetime and date.
         if part == kinds.CustomType(Real.datetime):
             part = kinds.DateTimeType()
         elif part == kinds.CustomType(Real.date):
@@ -60,7 +66,7 @@ def _alternatives_of(hint: Any) -> list[Any]:
 
 
 def _is_among(kind: Any, classes: tuple[type, ...]) -> bool:
-    """A type has few classes, so this is quicker than a set."""
+    """Whether `kind` is one of `classes`. There are few, so a loop is quicker than a set."""
     for other in classes:  # noqa: SIM110  # a generator is slow when compiled
         if other is kind:
             return True
@@ -74,6 +80,7 @@ class Scalar(Codec):
         Codec.__init__(self)
         self.hint = hint
         self.infos = _alternatives_of(hint)
+
         self._members: dict[Any, Any] = {}  # of enums and literals, by their data
         classes: set[Any] = set()
         for part in self.infos:
@@ -90,22 +97,30 @@ class Scalar(Codec):
                 self._members.update(zip(part.values, part.values, strict=True))
             elif type(part) in CLASSES:
                 classes.add(CLASSES[type(part)])
+
         self._classes = tuple(classes)
         self._unspelled = tuple([kind for kind in classes if not issubclass(kind, SPELLED)])
         self._has_datetime = datetime in classes
         self._has_decimal = Decimal in classes
         self._readable_zones: set[ZoneInfo] = set()
+
+        # Shortcuts for the most likely class, whose values are their own data. `write` and `read`
+        # skip `lower` and `lift` for it, unless this is a subclass, which may override those.
         self._first = next(iter([kind for kind in (str, int, bytes) if kind in classes]), None)
-        self._verbatim = self._first if type(self) is Scalar else None  # passes in both directions
+        self._verbatim = self._first if type(self) is Scalar else None
         self.is_mutable = self.allows(kinds.AnyType, kinds.ByteArrayType)
+
+        # Answers carry True as 1. For `bool` the receiver converts that back, but for `bool | int`
+        # or `Any` it cannot know which was meant.
         self.hides_bools = self.allows(kinds.AnyType) or (
             bool in classes and len(classes - {type(None)}) + len(self._members) > 1
-        )  # in which 1 cannot stand for True
+        )
+
         self._decode = msgspec.msgpack.Decoder(hint, strict=False).decode
         self._decode_strictly = msgspec.msgpack.Decoder(hint).decode
 
     def allows(self, *wanted: type) -> bool:
-        """Whether one of the alternatives is of these kinds."""
+        """Whether an alternative is of one of these `msgspec.inspect` types, such as `StrType`."""
         return any([isinstance(info, wanted) for info in self.infos])  # noqa: C419
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
@@ -129,7 +144,10 @@ class Scalar(Codec):
         return data
 
     def _check_zone(self, value: Any, data: Any, purpose: Purpose) -> None:
-        """Raise ValidationError for a time that could not be read. A zone's name is tried once."""
+        """Raise ValidationError for a datetime that could not be read back.
+
+        A named zone that has come back once is remembered, and is not tried again.
+        """
         zone = value.tzinfo
         if type(zone) is ZoneInfo and zone in self._readable_zones:
             return
@@ -138,19 +156,26 @@ class Scalar(Codec):
             self._readable_zones.add(zone)
 
     def _lower_undeclared(self, value: Any, purpose: Purpose) -> Any:
-        """Lower a value whose class the type does not name."""
+        """Lower a value whose class the type does not name, such as an int for a float."""
         kind = type(value)
         if kind is int and self.hint is float:
             return value + 0.0 if purpose.is_key else value
         if (kind is str or kind is int) and value in self._members:
             return value
-        if _is_among(bytes, self._classes):  # these would pass for base64
+
+        # If these travelled as text, the receiver would take them for base64.
+        if _is_among(bytes, self._classes):
             if kind is str and purpose.is_call:
                 return value.encode("utf-8", "surrogateescape")
             if kind in BUFFERS:
                 return bytes(value)
+
+        # A subclass that adds no data, or a number of numpy, counts as its standard class.
         if not purpose.is_legacy and (standard := leaves.standard(value)) is not value:
             return self.lower(standard, purpose)
+
+        # A member of another enum is matched by name. Anything else is stored only if it can be
+        # read back as this type.
         if isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored):
             data = leaves.own_member(value, self._classes)
         else:
@@ -167,8 +192,10 @@ class Scalar(Codec):
             if _is_among(int, self._classes) and value.is_integer():  # 1.0 equals 1
                 return int(value)
             return value + 0.0  # and -0.0 equals 0.0
-        if type(value) is not Decimal and isinstance(value, datetime):  # a miss is slow
+
+        if type(value) is not Decimal and isinstance(value, datetime):  # a failing test is slow
             return self._spelled_datetime(value, purpose)
+
         if isinstance(value, Decimal):
             if value.is_nan() and not purpose.is_answer:
                 raise TypeError(DECIMAL_NAN)
@@ -179,11 +206,13 @@ class Scalar(Codec):
             if may_be_int and value.as_tuple().exponent == 0:
                 return f"{value}E+0"  # "100" would be read as an int; see `_lift_text`
             return value
+
         if type(value) is time:
             leaves.check_time(value)
         return value
 
     def _spelled_datetime(self, value: Any, purpose: Purpose) -> Any:
+        """Return a datetime's data, which keep its zone and `fold` if the purpose asks for that."""
         if value.tzinfo is UTC or not _is_among(datetime, self._classes):
             return value
         if value.tzinfo is not None:
@@ -214,12 +243,14 @@ class Scalar(Codec):
             return self._members[data]
         if kind is str and (value := self._lift_text(data, purpose)) is not None:
             return value
+
+        # msgspec converts the rest. Stored data follow its rules for msgpack.
         if not purpose.is_stored:
             return msgspec.convert(data, self.hint, strict=False)
         decoder = self._decode_strictly if purpose.is_strict else self._decode
         value = decoder(encode(data))
         if self._members and purpose.takes_notes and isinstance(value, Enum):
-            purpose.has_fallback |= value.value != data  # from its `_missing_`
+            purpose.has_fallback |= value.value != data  # the enum's `_missing_` chose it
         return value
 
     def _lift_text(self, text: str, purpose: Purpose) -> Any:
@@ -229,8 +260,11 @@ class Scalar(Codec):
                 return leaves.lift_zoned(text, purpose)
             if text[10:11] == FOLDED and not purpose.is_text:
                 return leaves.lift_folded(self._decode(encode(text)))
-        if purpose.is_answer and _is_among(bytes, self._classes):  # it came over a connection
+
+        # A connection delivers bytes as text, which msgspec would take for base64.
+        if purpose.is_answer and _is_among(bytes, self._classes):
             return text.encode("utf-8", "surrogateescape")
+
         if self._has_decimal and not purpose.is_text:
             # In `Decimal | float`, msgspec would make a float of "19.90". But a connection turns
             # an `int` into text too.
@@ -241,7 +275,7 @@ class Scalar(Codec):
 
 
 class Anything(Scalar):
-    """Any. It holds plain data."""
+    """The codec of `Any`. No type says how to lift its data, so values come back as plain data."""
 
     def __init__(self) -> None:
         Scalar.__init__(self, Any)
@@ -249,11 +283,11 @@ class Anything(Scalar):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         data = self.lower_part(value, purpose)
         if purpose.is_strict and type(value) is not str:
-            decode(encode(data))  # a dataclass as a key could not be read
+            decode(encode(data))  # raises if it is unreadable, as with a dataclass for a key
         return plain(data) if purpose.is_local else data
 
     def lower_part(self, value: Any, purpose: Purpose) -> Any:
-        """The value, with its sets in order."""
+        """Lower a value by its actual class. Sets are sorted, so that their bytes are stable."""
         kind = type(value)
         if kind is str or kind is int or kind is bool or value is None:
             return value
