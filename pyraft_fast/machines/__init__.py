@@ -1,1 +1,49 @@
-"""The internals of typed machines. Programs import `Machine` and the rest from `pyraft_fast`."""
+"""Typed state machines: classes whose fields are replicated, and whose methods are commands.
+
+Programs import `Machine` and the rest from `pyraft_fast`. This package has their internals.
+
+    class Orders(Machine):
+        orders: dict[str, Order]
+
+        @write
+        def ship(self, id: str) -> None:
+            self.orders[id].state = "shipped"
+
+The method looks like plain Python, but the state is stored encoded, item by item. A command works
+on decoded copies. The leader runs a write, and encodes the copies again to find those that have
+changed. The log carries these changes, so the other nodes store them without running the method. A
+write that raises changes nothing. Reads run on the node that was asked.
+
+Each folder imports only those above it:
+
+    _values      checks, encodes and decodes the values of a type
+    _state       the transaction of a running command, and the dicts and fields that it sees
+    _indexes     sorted indexes over those dicts
+    _classes     `Machine`, timers, and the inspection of a program's classes
+    _execution   runs commands, and stores their changes
+    _feed        a buffer of recent changes, for readers that follow a machine
+    _versions    stored schemas, rolling upgrades of the program, and migrations
+
+The modules beside them connect machines to a node. `_machines` registers the classes, and
+`_command` puts their methods into the handler table. `_changes` implements `node.changes` and
+`node.until`, and `_preview` shows the state on the status page.
+
+These words recur:
+
+- A *table* is a machine's field that is declared as a dict. Each *item* is stored by itself,
+  under the text of its key. A *view* is the object through which a command uses a table, or the
+  other fields.
+- A *shape* lists the fields and commands of a machine's class.
+- A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
+- A *record* is a class with named fields, such as a dataclass, or an instance of one.
+- A `Release` is one version of a machine's class as a node runs it. During a *rollout*, nodes
+  have several.
+
+All of this runs in the serving process, one command at a time, except that callers encode their own
+arguments and decode their answers.
+
+Nodes with different releases of pyraft-fast must store the same bytes, so some behaviour depends on
+the cluster's agreement *level*. The code here compares no levels. It asks its `MachineRules`
+(`_state.rules`), which are chosen when the level changes. Only `_machines` imports `_legacy`, which
+has the rules of earlier levels.
+"""

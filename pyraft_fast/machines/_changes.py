@@ -4,6 +4,13 @@
     order = await node.until(Orders, lambda orders: orders.get("a"), seconds=30)
 
 Threads use a plain `for`, and `.get()` instead of `await`.
+
+Changes come from the node's *feed* (`_feed.feed`), a bounded buffer that all machines share. A
+reader keeps its place in two ways. Its `position` names a log entry and a change within it, and is
+valid on every node. Its `number` is the place in this node's buffer. A reader that is new, or whose
+next change has been dropped from the buffer, gets the whole state, and goes on from there.
+
+A condition needs no feed. It is a read that waits, and runs again when the machine changes.
 """
 
 from __future__ import annotations
@@ -96,6 +103,8 @@ class Changes(Generic[M]):
 
     def of(self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]:
         """Follow one dict, with its types: `node.changes(Shop).of(lambda shop: shop.orders)`."""
+        # `select` is a function so that type checkers can infer the dict's types. To learn which
+        # dict it selects, we call it with a stand-in whose attributes are their own names.
         shape = shape_of(self._kind)
         fields: Any = SimpleNamespace(**{name: name for name in map(shape.attribute, shape.tables)})
         with contextlib.suppress(AttributeError, KeyError, TypeError):
@@ -108,8 +117,10 @@ class Changes(Generic[M]):
         return self
 
     async def __anext__(self) -> Change:
+        # A reader with a long backlog never has to wait, and would starve the other tasks.
         if (self.number or 0) % CHANGES_AT_ONCE == 0:
             await asyncio.sleep(0)  # before taking a change, so cancellation loses nothing
+
         steps = self._steps()
         try:
             while True:
@@ -147,23 +158,28 @@ class Changes(Generic[M]):
         finally:
             steps.close()
 
-    # Shared logic. It yields what to wait for: a future, or a number of seconds.
+    # Shared logic. These generators yield a future to wait for, or a number of seconds to sleep,
+    # so that threads and coroutines can each wait in their own way.
 
     def _steps(self) -> Generator[Future | float, None, Change | None]:
-        """Find the next change; None at the end."""
+        """Return the next change of this machine, or None once the node has stopped."""
         feed = self._feed
         while True:
+            # Find the reader's position in the buffer. The number stays None if it is not there.
             if self.number is None and self.position is not None:
                 if not feed.cluster() and not feed.has_ended:  # the node is still starting
                     yield AGAIN_SECONDS
                     continue
                 self.number = feed.find(self.position)
+
             record = None if self.number is None else feed.get(self.number)
             if self.number is None or (record is not None and self._needs_migration(record)):
                 whole = yield from self._whole()
                 if whole is not None or feed.has_ended:
                     return whole
                 continue
+
+            # The next change is in the buffer, or has not happened yet, or has been dropped.
             if record is not None:
                 self.number += 1
                 if record.view.key == self._key and self._is_new(record):
@@ -177,7 +193,7 @@ class Changes(Generic[M]):
                 finally:
                     feed.leave(waiting)
             elif feed.get(self.number) is None:  # check again: it may just have arrived
-                self.number = None  # it was dropped
+                self.number = None  # start over with the whole state
 
     def _needs_migration(self, record: BufferedChange) -> bool:
         """Whether an earlier version has made a change that the reader has yet to see.
@@ -188,11 +204,12 @@ class Changes(Generic[M]):
         return id(record.view) in self._earlier_views and self._is_new(record)
 
     def _is_new(self, record: BufferedChange) -> bool:
-        """Whether the reader has yet to see it. Its position may be from a node ahead of ours."""
+        """Whether the reader has yet to see a change. It may come from a node ahead of ours."""
         at = self.position
         return at is None or (record.entry, record.place) > (at.entry, at.place)
 
     def _change(self, record: BufferedChange) -> Change:
+        """Decode a buffered change, and advance the reader's position to it."""
         view, name, stored = record.view, record.name, record.stored
         value = None if stored is None else view.form_of(name).fetch(stored)
         self.position = Position(self._feed.cluster(), record.entry, record.place)
@@ -212,23 +229,29 @@ class Changes(Generic[M]):
             yield read
         finally:
             read.leave()
-        if isinstance(read.value, Unavailable):  # even if uncertain, since it is only a read
+        if isinstance(read.value, Unavailable):  # a read is always safe to repeat
             if not self._feed.has_ended:
                 yield AGAIN_SECONDS
             return None
+
+        # Unless the state has come decoded, another thread decodes it, since that may take long.
         whole: StateCopy = read.get(0)
         state = whole.values
         if state is None:
             making = in_thread(partial(state_of, whole, self._is_lazy), "pyraft-state")
             yield making
             state = making.get(0)
+
         self.number = whole.next
         self.position = Position(self._feed.cluster(), whole.entry + 1, 0)
         return Change(self._kind, None, None, state, self.position)
 
 
 def _wait_for(future: Future) -> None:
-    """Wait without raising the answer. Other exceptions, as from a signal handler, get through."""
+    """Block until a future is done, without raising the error that it may hold.
+
+    Other exceptions, as from a signal handler, get through.
+    """
     try:
         future.get(None)
     except Exception:
@@ -237,7 +260,7 @@ def _wait_for(future: Future) -> None:
 
 
 def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
-    """The values of all fields of a machine."""
+    """Decode a copy of a machine's state. With `is_lazy`, items are decoded on access."""
     state: dict[str, Any] = {}
     for frozen in whole.parts:
         view = frozen.view
@@ -306,9 +329,12 @@ def until(
         raise TypeError("a condition must be a plain function, not `async def`")
 
     def until(machine: M) -> Any:
+        # `wait` raises, which ends this attempt. After `seconds`, the result is LATE.
         found = condition(machine) or machine.wait(seconds, LATE)
         if isinstance(found, Iterator | Awaitable):  # it is true, whatever it would give
             raise TypeError(f"a condition must not return a {type(found).__name__}")
+
+        # A view works only during the read, so the caller gets a copy.
         if isinstance(found, TableKeys | TableValues):
             return [*found]
         return found.copy() if isinstance(found, StoredDict) else found

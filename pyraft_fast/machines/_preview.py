@@ -1,6 +1,14 @@
 """A machine's state as the status page shows it: one page of one dict, as rows of texts.
 
 Secrets are hidden before a value becomes text. The cost depends only on the items that are shown.
+
+A *part* is one of the machine's dicts, or all of its other fields together. The result of `preview`
+looks like this:
+
+    {"counts": {"orders": 25, "single values": 1}, "part": "orders", "from": 10, "step": 10,
+     "type": "dict[str, Order]", "columns": ["key", "item"], "rows": [["a", "pen"], ...]}
+
+Names that begin with "@" are our own bookkeeping, and are left out.
 """
 
 from __future__ import annotations
@@ -45,9 +53,11 @@ def preview(release: Release, part: str, offset: int, key: str | None) -> Any:
         counts[SINGLE_VALUES] = len(forms)
     if part not in counts:
         part = largest
+
     last_page = max(counts[part] - 1, 0) // PAGE_ITEMS
     start = min(max(offset, 0), last_page * PAGE_ITEMS)
     ranks = range(start, min(start + PAGE_ITEMS, counts[part]))
+
     if part == SINGLE_VALUES:
         page = _single_values(release, forms, ranks, key)
     else:
@@ -56,6 +66,10 @@ def preview(release: Release, part: str, offset: int, key: str | None) -> Any:
 
 
 def _single_forms(machine: Machine, shape: Shape) -> dict[str, ValueType]:
+    """Return the types of the fields that are not dicts, by attribute.
+
+    An *implicit* field, which has no annotation, is listed only once a write has assigned it.
+    """
     assigned = {name: form for name, form in shape.implicit.items() if name in machine._fields.data}
     forms = shape.fields | assigned
     return {shape.attribute(name): forms[name] for name in forms if not name.startswith("@")}
@@ -64,6 +78,7 @@ def _single_forms(machine: Machine, shape: Shape) -> dict[str, ValueType]:
 def _single_values(
     release: Release, forms: dict[str, ValueType], ranks: range, wanted: str | None
 ) -> dict[str, Any]:
+    """Build the page of the single values at the positions `ranks`, or of the one `wanted`."""
     names = [*forms][ranks.start : ranks.stop] if wanted is None else [*forms.keys() & {wanted}]
     length_max = CELL_LENGTH_MAX if wanted is None else ITEM_LENGTH_MAX
     rows = []
@@ -76,11 +91,13 @@ def _single_values(
 
 
 def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dict[str, Any]:
+    """Build the page of a dict's items at the positions `ranks`, or of the key `wanted`."""
     table = vars(release.machine)[name]
     if wanted is None:
         keys = [*map(table.key_of, keys_at(table.data, [*ranks]))]
     else:
         keys = [_read_key(table, wanted)]
+
     length_max = CELL_LENGTH_MAX if wanted is None else ITEM_LENGTH_MAX
     key_redactor = Redactor(release, table.names, name)
     redactor = Redactor(release, table.form, name)
@@ -89,6 +106,8 @@ def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dic
         if key in table:  # it may have expired
             key_text = _text(key_redactor.shown(key), ITEM_LENGTH_MAX)
             items.append((key_text, redactor.fields(key_text, table[key])))
+
+    # Items may have different fields, as in a union. Each field of any item gets a column.
     all_columns = dict.fromkeys(column for _, fields in items for column in fields)
     columns = [*islice(all_columns, COLUMNS_MAX)]
     rows = [
@@ -109,12 +128,18 @@ def _read_key(table: Any, text: str) -> Any:
 
 
 class Redactor:
-    """Turns the values in a machine's field `name` into plain data without secrets."""
+    """Turns the values in a machine's field `name` into plain data without secrets.
+
+    A field is secret if its type says so, like `SecretStr`, or if its name does, like `password`.
+    Plain data have no types, so we first collect all names under which a secret field may appear,
+    and then hide the entries with those names at any depth.
+    """
 
     def __init__(self, release: Release, form: ValueType, name: str) -> None:
         self._methods = release.shape.methods
         self._form = form
         self._hides_all = holds_secret(form.codec) or bool(SECRET_NAME.search(name))
+
         self._secret_names = set(release.secrets)
         for record in form.traits.records:
             aliases = aliases_of(record.cls)
@@ -124,20 +149,25 @@ class Redactor:
                     self._secret_names |= names - {""}
                     if record.is_array:  # its fields are shown without their names
                         self._hides_all = True
+
         members = getattr(form.codec, "members", [form.codec])
         self._has_records = any(isinstance(member.bare, RecordCodec) for member in members)
 
     def shown(self, value: Any) -> Any:
+        """Return a value as plain data, with its secrets hidden."""
         return REDACTED if self._hides_all else self._hidden(self._form.inspected(value))
 
     def fields(self, key: str, value: Any) -> dict[str, Any]:
-        """An item's data by column."""
+        """Return an item's data by column: one for each field of a record, or else just "value"."""
         data = self.shown(value)
+
+        # A timer's arguments have neither names nor types, so its command decides for all of them.
         if isinstance(value, Timer) and isinstance(data, dict):
             data["error"] = without_secret_values(value.error)
             if self._takes_secrets(value.command):
                 data["arguments"] = REDACTED
                 data["error"] = value.error and REDACTED  # it may quote them
+
         if self._has_records and isinstance(data, dict):
             return data
         if isinstance(data, list) and hasattr(value, "_fields"):  # a NamedTuple
@@ -145,6 +175,7 @@ class Redactor:
         return {"value": REDACTED if self._is_secret(key) else data}
 
     def _takes_secrets(self, command: str) -> bool:
+        """Whether a command may have a secret argument. One that this release lacks may."""
         method = self._methods.get(command)
         if method is None or any(form.traits.has_secrets for form in method.forms):
             return True
@@ -154,6 +185,7 @@ class Redactor:
         return name in self._secret_names or bool(SECRET_NAME.search(name))
 
     def _hidden(self, data: Any) -> Any:
+        """Copy plain data, with REDACTED for each entry that has a secret name."""
         if isinstance(data, list | tuple | set | frozenset):
             return [*map(self._hidden, islice(data, ITEM_LENGTH_MAX))]
         if not isinstance(data, dict):
@@ -166,6 +198,7 @@ class Redactor:
 
 
 def _text(data: Any, length_max: int) -> str:
+    """Return the text of a cell, cut off after `length_max` characters."""
     if not isinstance(data, str | dict | list | int | float | None):
         data = _leaf_text(data)
     if not isinstance(data, str):

@@ -1,4 +1,8 @@
-"""`pure`, for programs of earlier releases, whose writes had to be deterministic."""
+"""The decorator `pure`, which has no effect, and exists so that older programs still import.
+
+They use it to declare that a function is deterministic. A machine's write need not be, since only
+the leader runs it, and the log carries its changes.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,38 @@
-"""The base class of machines, and what a subclass may declare."""
+"""The base class of machines, and the inspection of a program's subclasses.
+
+A program declares replicated state and commands as an ordinary class:
+
+    class Shop(Machine):
+        orders: dict[str, Order]    # a *table*: each item is stored by itself
+        sold: int = 0               # a single value
+        timers: Timers
+
+        @write
+        def buy(self, id: str, order: Order) -> None: ...
+
+The modules, in the order in which to read them:
+
+    machine      `Machine` and its decorators, which only record what the program says
+    shape        checks a class, and describes its fields and commands as a `Shape`
+    timers       writes that a machine schedules for later
+    savepoints   calls from one machine to another, which can be undone by themselves
+
+A class is inspected once in each process, by the first thread that uses it. A mistake in it should
+raise ConfigError then, and not in some later command. Timers and savepoints work inside a running
+command, in its thread.
+
+A machine's instance holds no state. Its attributes are *views* of the node's store, which hand out
+decoded copies, and collect the changes in the command's *transaction* (`_state.transaction`). Those
+are stored when the command returns, and dropped if it raises.
+
+These words recur:
+
+- `kind` is a machine's class, and a *title* is the name of a store, such as "shop.orders".
+- A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
+- A command's *words* are its name and its arguments as plain data.
+- A *record* is a class with named fields, such as a dataclass. Its data may have *unknown* fields,
+  which another release of the program has written, and which we must keep.
+- A class has a *version*. During a rolling upgrade, the `earlier` class stays *in charge* and runs
+  the commands, until a migration has converted the state. `since=1` promises that a command has
+  meant the same from version 1 on, so that calls may cross those versions.
+"""

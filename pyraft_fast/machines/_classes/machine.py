@@ -64,7 +64,7 @@ def _time_at(wall_ms: int) -> datetime:
 
 
 class NothingYet(BaseException):
-    """A command has nothing for its caller yet; see `Machine.wait`.
+    """Raised by `Machine.wait`, to end a command that has nothing for its caller yet.
 
     Like `CancelledError`, it passes through the command's own `except Exception`.
     """
@@ -76,11 +76,14 @@ class NothingYet(BaseException):
         self.line = line
 
 
-Work = MachineTransaction  # programs could import it from here up to release 0.5
+Work = MachineTransaction  # a released name, which programs may import
 
 
 def with_fresh_defaults(method: Callable[..., R]) -> Callable[..., R]:
-    """Give each call its own copy of a default such as `[]`, which must not outlast the command."""
+    """Give each call its own copy of a default such as `[]`, which must not outlast the command.
+
+    Python shares one default among all calls. A change to it would be state that is not replicated.
+    """
     signature = inspect.signature(method)
     defaults = {name: one.default for name, one in signature.parameters.items()}
     mutable = {name: value for name, value in defaults.items() if not isinstance(value, Hashable)}
@@ -95,7 +98,11 @@ def with_fresh_defaults(method: Callable[..., R]) -> Callable[..., R]:
 
 
 class Command(Generic[M, P, R]):
-    """A method that is a command of its machine."""
+    """A method that is a command of its machine.
+
+    `@write` and `@read` put this descriptor in the method's place, with their options. Through
+    `self`, it is an ordinary method that runs as part of the current command.
+    """
 
     def __init__(
         self,
@@ -131,7 +138,11 @@ class Command(Generic[M, P, R]):
         return self._inner.__get__(machine, kind)
 
     def _without_node(self, machine: M) -> Callable[..., Any]:
-        """The method of an object that the program has made. A test may have given it a state."""
+        """Bind the method to an instance that the program has made itself, as in `Orders()`.
+
+        That is usually a mistake, but a unit test may have given it attributes. So the method runs,
+        and we explain the mistake only if it misses one.
+        """
         kind = type(machine)
 
         @wraps(self.method.__get__(machine, kind))
@@ -233,7 +244,9 @@ def read(
 class Converter:
     """A function that turns one stored value of the previous version into one of this version."""
 
-    unclaimed: ClassVar[WeakSet[Converter]] = WeakSet()  # no class has them
+    # The converters that have not become an attribute of any class. They would never run, and
+    # their data would stay unconverted, so the plan of a migration looks for them.
+    unclaimed: ClassVar[WeakSet[Converter]] = WeakSet()
 
     def __init__(self, field: str, source: str, function: Callable[..., Any]) -> None:
         if isinstance(getattr(function, "__func__", function), Converter):
@@ -241,9 +254,12 @@ class Converter:
         self.field = field
         self.source = source
         self.function: Callable[..., Any] = getattr(function, "__func__", function)
+
+        # If the class body has an earlier converter with this name, we are about to replace it.
+        # Keep it alive, so that it stays in the weak set and is reported.
         name = getattr(self.function, "__name__", "")
-        hidden = sys._getframe(1).f_locals.get(name)  # in the body of the class
-        self._hidden = hidden if isinstance(hidden, Converter) else None  # it stays unclaimed
+        hidden = sys._getframe(1).f_locals.get(name)
+        self._hidden = hidden if isinstance(hidden, Converter) else None
         self.unclaimed.add(self)
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -251,7 +267,10 @@ class Converter:
 
 
 def unclaimed_fields(kind: type) -> set[str]:
-    """The fields whose converters are hidden by a decorator or a namesake, or are in no class."""
+    """Return the fields for which a machine's module has a converter that would never run.
+
+    It may stand outside the class, or be hidden by a decorator or by a method of the same name.
+    """
     functions = [(one.field, one.function) for one in Converter.unclaimed]
     return {
         field
@@ -292,10 +311,14 @@ class Machine:
     machine_since: ClassVar[int | None]
     machine_earlier: ClassVar[Sequence[type[Machine]]]
     machine_drops: ClassVar[Sequence[str]]
+
+    # The node sets these on the instance that it makes. `_work` is the running command's
+    # transaction, and `_fields` holds the fields that are not dicts.
     _work: MachineTransaction
     _fields: StoredFields
     _random: Callable[[], random.Random]
     _others: Callable[[type[Machine]], Machine]
+
     __assign_table, __assign_attribute, __waiting = assign_table, assign_attribute, NothingYet
 
     def __init_subclass__(
@@ -321,6 +344,7 @@ class Machine:
             )
 
     def __setattr__(self, name: str, value: Any) -> None:
+        """Send an assignment to the replicated state. Refuses a name that the class lacks."""
         field = getattr(type(self), name, None)
         if type(field) is Field:
             self._fields.set_field(field.name, value)
@@ -377,7 +401,10 @@ class Machine:
         the next one only if that succeeded.
         """
         nothing = self.__waiting(seconds, otherwise, line)
-        if self._work.savepoint is None:  # an inner call is undone whatever its caller catches
+
+        # Note the wait, so that a bare `except` cannot swallow it and store half a write. A call
+        # through `other` needs no note, since its savepoint undoes it in any case.
+        if self._work.savepoint is None:
             self._work.waited = nothing
         raise nothing
 

@@ -1,7 +1,14 @@
-"""`self.other(Stock).take(...)`: a call that is checked, and undone by itself if it raises.
+"""Calls from one machine to another, which are checked, and undone by themselves if they raise.
 
-A savepoint remembers each item as it was when the inner call first touched it. The outer call may
-hold the same objects, so these are restored in place.
+    try:
+        self.other(Stock).take(item, 3)
+    except OutOfStock:
+        self.backorders[id] = item
+
+Both machines share one transaction. The outer write succeeds here, so any changes that `take` made
+before it raised would be stored too. A *savepoint* prevents that, as in SQL. It remembers each item
+as it was when the inner call first touched it. The outer call may hold the same objects, so these
+are restored in place.
 """
 
 from __future__ import annotations
@@ -21,12 +28,17 @@ from pyraft_fast.machines._state.transaction import GONE, MachineTransaction, St
 from pyraft_fast.machines._values.places import field_paths
 
 ATOMS: Final = frozenset({str, int, float, bool, bytes, type(None)})
-LAZY: Final = (Iterator, KeysView, ValuesView)
-SHARED: Final = (type, Enum, ModuleType, StoreView, Machine)  # no value owns these
+LAZY: Final = (Iterator, KeysView, ValuesView)  # answers that would read the state later
+SHARED: Final = (type, Enum, ModuleType, StoreView, Machine)  # not part of any value
 
 
 class Savepoint:
-    """How to return to the moment at which an inner call began."""
+    """An undo log, which leads back to the moment at which an inner call began.
+
+    While it is `transaction.savepoint`, the views call `note` and `note_order`. Calls may nest, so
+    each note is passed on to the `outer` savepoint, whose call may fail after this one has
+    succeeded.
+    """
 
     def __init__(self, transaction: MachineTransaction, is_read: bool) -> None:
         self.outer: Savepoint | None = transaction.savepoint
@@ -34,6 +46,9 @@ class Savepoint:
         self._noted: set[tuple[int, str]] = set()
         self._objects: dict[int, Any] = {}
         self._orders: dict[int, tuple[dict[str, Any], list[str]]] = {}
+
+        # The functions that undo the call, to be run in reverse. `assignments` tracks the
+        # assignments to whole dicts, such as `self.orders = {}`.
         self._steps: list[Callable[[], Any]] = [
             partial(setattr, transaction, "assignments", transaction.assignments)
         ]
@@ -41,20 +56,23 @@ class Savepoint:
             self._steps.append(transaction.assignments.checkpoint(self.keep))
 
     def note(self, view: StoreView, name: str) -> None:
-        """An item is about to be fetched or changed."""
+        """Save all that a view knows of an item, before the call first fetches or changes it."""
         if (id(view), name) not in self._noted:
             self._noted.add((id(view), name))
+
+            # The view has its decoded value, pending change and expiry, and marks it in three sets.
             self._steps.append(partial(view.restore, name, view.edits))
             for items in (view.held, view.changes, view.deadlines):
                 self._steps.append(partial(_put_back, items, name, items.get(name, GONE)))
             for names in (view.set_names, view.removed, view.updated):
                 self._steps.append(partial(names.add if name in names else names.discard, name))
             self.keep(view.held.get(name))
+
             if self.outer is not None:
                 self.outer.note(view, name)
 
     def note_order(self, items: dict[str, Any]) -> None:
-        """One of the items that the write has set is about to lose its position."""
+        """Save the order of a view's pending changes, before one of them loses its position."""
         if id(items) not in self._orders:
             self._orders[id(items)] = items, [*items]
         if self.outer is not None:
@@ -68,6 +86,7 @@ class Savepoint:
             if type(one) in ATOMS or id(one) in self._objects or isinstance(one, SHARED):
                 continue
             self._objects[id(one)] = one
+
             if isinstance(one, (dict, list, set, deque, bytearray)):
                 self._steps.append(partial(_refill, one, one.copy()))
             if isinstance(one, (dict, list, set, deque, tuple, frozenset)):
@@ -85,6 +104,8 @@ class Savepoint:
             transaction.assignments.undo()
         for step in reversed(self._steps):
             step()
+
+        # Items that were put back are at the end of their dict. Reinsert all in their old order.
         for items, names in self._orders.values():
             items.update({name: items.pop(name) for name in names if name in items})
 
@@ -113,7 +134,11 @@ def _slots_of(kind: type) -> list[MemberDescriptorType]:
 
 
 class OtherMachine:
-    """A machine as another one sees it: its commands are wrapped, and the rest is its own."""
+    """The proxy that `self.other(...)` returns.
+
+    Its commands run under a savepoint. All other attributes are the machine's own, and `__class__`
+    makes `isinstance` take it for the machine.
+    """
 
     def __init__(self, machine: Machine) -> None:
         vars(self)["_machine"] = machine
@@ -132,10 +157,11 @@ class OtherMachine:
 
 
 class EarlierMachine:
-    """Stands in for a class that is not in charge yet, whose 900 cents would count as euros.
+    """The proxy for `self.other(kind)` while an earlier version of that machine is in charge.
 
-    It has only the commands that `since` vouches for, and whose arguments have no new fields.
-    Anything else raises `refusal`.
+    The caller may mean cents where the running version, `other`, still means euros. So the proxy
+    has only the commands that `since` declares unchanged, and whose arguments have no new fields.
+    Getting or setting any other attribute raises `refusal`.
     """
 
     def __init__(self, other: Any, kind: type[Machine], refusal: Exception) -> None:
@@ -163,6 +189,7 @@ def _fields_of(method: Method) -> Counter[tuple[int, str]]:
 
 
 def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:
+    """Run another machine's command under a savepoint, and return its answer."""
     bound = method.signature.bind(*args, **kwargs)
     given, parameters = (
         bound.arguments,
@@ -173,12 +200,17 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
         if parameter is not None:
             check = partial(_checked, parameter)
             given[name] = tuple(map(check, value)) if parameter is method.more else check(value)
+
     transaction = machine._work
     savepoint = transaction.savepoint = Savepoint(transaction, not method.is_write)
     try:
+        # The arguments may be objects of the caller's state, which the call may change.
         savepoint.keep([*given.values()])
         answer = method.function(machine, *bound.args, **bound.kwargs)
-        if not method.is_write:  # it stores nothing, whatever it or its caller does to the values
+
+        # A read must store nothing. Undo its changes, and copy its answer, so that the caller
+        # cannot change the state through that either.
+        if not method.is_write:
             answer = deepcopy([*answer] if isinstance(answer, LAZY) else answer)
             savepoint.roll_back(transaction)
         return answer
@@ -190,7 +222,10 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
 
 
 def _checked(parameter: Parameter, value: Any) -> Any:
-    """An argument as a call from outside would get it, or the very object if that is the same."""
+    """Validate and convert an argument, as for a call from outside. Raises if it does not fit.
+
+    If that changes nothing, the caller's own object is returned, as in an ordinary Python call.
+    """
     read = parameter.read if parameter.intake is None else parameter.intake.accept
     checked = read(parameter.form.plain(value), True)
     is_same = parameter.form.kind is Any or (type(checked) is type(value) and checked == value)

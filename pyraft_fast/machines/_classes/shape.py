@@ -1,4 +1,16 @@
-"""Inspects a machine's class, once, to find its state and its commands."""
+"""Inspects a machine's class, once, to find its state and its commands.
+
+`shape_of(Shop)` returns a `Shape`, from which nodes and clients learn all that they need about the
+class. It has three parts:
+
+- The fields, which `StateFields` collects from the annotations.
+- A `Method` for each command, with its types and the versions whose callers it serves.
+- A `FieldMigration` for each `@converts`.
+
+Much of the code looks for mistakes that would lose data later, such as a list without an
+annotation, which no other node would see. Inspection also changes the class: each field that is not
+a dict becomes a `Field` descriptor, which reads the stored value.
+"""
 
 from __future__ import annotations
 
@@ -53,10 +65,11 @@ from pyraft_fast.machines._values.value_type import ValueType
 logger = get_logger(__name__)
 
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
-NONE: Final = inspect.Parameter.empty  # in place of a default
+NONE: Final = inspect.Parameter.empty  # a field has no default, not even None
 # The field with the state's version, in a machine that states one.
 VERSION: Final = "@version"
-# `_inspect` changes the class that another thread would walk.
+# `_inspect` changes the class, so only one thread may run it. It also inspects earlier versions, so
+# the lock is reentrant.
 _INSPECTING: Final = threading.RLock()
 
 
@@ -65,9 +78,9 @@ class Parameter(NamedTuple):
 
     name: str
     form: ValueType
-    read: Callable[..., Any]
-    is_needed: bool
-    intake: ArgumentIntake | None  # if its arguments need more than `read`
+    read: Callable[..., Any]  # turns a word into its value
+    is_needed: bool  # it has no default
+    intake: ArgumentIntake | None  # validates and completes arguments, if the type needs that
 
 
 class Method(NamedTuple):
@@ -90,7 +103,7 @@ class Method(NamedTuple):
     is_idle: bool  # its author says that most calls change nothing
 
     def serves(self, version: int) -> bool:
-        """Whether it has the same meaning in a version, which is not above that of its class."""
+        """Whether the command means the same in `version`, which must not be a later one."""
         return self.since <= version and not any(version in gap for gap in self.skipped)
 
     @property
@@ -100,7 +113,10 @@ class Method(NamedTuple):
 
     @property
     def pinned(self) -> str:
-        """The name for a call that must have this meaning or be refused."""
+        """The name with the first version that has this meaning, as in "orders.add@2".
+
+        A node refuses a call by that name if its command has another meaning.
+        """
         first = self.since
         while not self.serves(first):
             first += 1
@@ -175,6 +191,7 @@ class Method(NamedTuple):
                 args = (*bound.args, *bound.kwargs.values())
                 if not is_stored:
                     args = args[: last_given + 1]
+
         forms = [parameter.form for parameter in self.parameters]
         if self.more is not None:
             forms += [self.more.form] * (len(args) - len(forms))
@@ -182,7 +199,7 @@ class Method(NamedTuple):
 
 
 class FieldMigration(NamedTuple):
-    """How the values of one field are migrated; see `converts`."""
+    """The converter of one field. It takes the values of the field `source`, of the type `old`."""
 
     source: str
     old: ValueType
@@ -206,8 +223,8 @@ class Shape(NamedTuple):
     empties: frozenset[str]  # fields whose default is not declared, but an empty collection
     implicit: dict[str, ValueType]  # fields without an annotation, which schemas leave out
     timers: Mapping[str, Method]  # the hidden writes that run timers, by field
-    known_codes: dict[str, tuple[int, int]]  # what `codes` has computed, by command
-    stated: dict[str, str]  # the attributes of the fields that `Stored` has named
+    known_codes: dict[str, tuple[int, int]]  # the cache of `codes`, by command
+    stated: dict[str, str]  # the attribute for each name in a `Stored(name=...)`
     drops: list[str]  # stored names of whole fields; the types know the dropped fields of records
 
     def attribute(self, field: str) -> str:
@@ -231,9 +248,9 @@ class Shape(NamedTuple):
 
     @property
     def plain_bytes(self) -> list[tuple[str, str]]:
-        """The parts of the state, and (title, name) of fields, whose bytes are the values.
+        """The places whose type is `bytes`, which tools must not decode as msgpack.
 
-        Elsewhere bytes are msgpack.
+        A table is listed as (its title, ""), and a single field as (the machine's name, its name).
         """
         title = self.kind.machine_name
         parts = [
@@ -244,13 +261,17 @@ class Shape(NamedTuple):
         return parts + [(title, name) for name, field in self.fields.items() if field.kind is bytes]
 
     def codes(self, method: Method) -> tuple[int, int]:
-        """Both fingerprints of a command. They take milliseconds, so nodes share them."""
+        """Return a command's two fingerprints: `code`, and that of all source that it reaches.
+
+        Old logs name the code that wrote them by these checksums. They take milliseconds to
+        compute, so they are cached.
+        """
         if method.name not in self.known_codes:
             self.known_codes[method.name] = self.code(method), reach_of(method.function, self.kind)
         return self.known_codes[method.name]
 
     def code(self, method: Method) -> int:
-        """A fingerprint of a command's code and of the types in the state."""
+        """Return a checksum of a command's code and the state's types, or 0 without source."""
         total = fingerprint(method.function)
         forms = [form.declared for form in self.forms]
         classes = dict.fromkeys(cls for form in forms for cls in fingerprinted(form))
@@ -272,6 +293,7 @@ def shape_of(kind: type[Machine]) -> Shape:
 
 
 def _inspect(kind: type[Machine]) -> Shape:
+    """Check a class, install the descriptors of its fields, and return its shape."""
     indexes = dict(inspect.getmembers(kind, lambda value: isinstance(value, Index)))
     base = get_type_hints(Machine)
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
@@ -362,6 +384,7 @@ class StateFields:
                 f"{where}: a machine is no dataclass or model, so it takes no field(...). Leave "
                 "that out, since lists, sets and dicts begin empty, or write the default itself"
             )
+
         name = (stored and stored.name) or attribute
         if name in self.names.values():
             raise ConfigError(f"{where}: another field is stored as {name!r}")
@@ -369,9 +392,11 @@ class StateFields:
         self.stated |= {name: attribute} if stored and stored.name else {}
         if stored is not None and stored.missing is not msgspec.UNSET:
             default = stored.missing
+
         if Index in (hint, origin):
             raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
         if Timers in (hint, origin):
+            # Timers are a table, with a hidden write of the same name that runs them.
             if default is not NONE:
                 raise ConfigError(f"{where}: timers need no default; set them in a write")
             self.tables[name] = ValueType(str, where), ValueType(Timer, where)
@@ -391,6 +416,7 @@ class StateFields:
             self._add_default(where, name, default)
 
     def _add_default(self, where: str, name: str, default: Any) -> None:
+        """Encode a field's default. A collection without one begins empty."""
         form = self.fields[name]
         if default is NONE and isinstance(form.codec, ItemsCodec | MapCodec):
             self.empties.add(name)
@@ -421,9 +447,12 @@ class StateFields:
         return bool(rest)
 
     def _drop_inside(self, form: ValueType, start: str, given: str) -> None:
+        """Tell a type to delete the field at the path `given`. `start` is the path to that type."""
         spellings = spellings_of(form.codec, given)
         proper = [path for path, is_proper in spellings.items() if is_proper]
-        form.traits.dropped.update(proper or [given])  # a converter's old type may have it
+
+        # A path that this type lacks is kept as given, since a converter's old type may have it.
+        form.traits.dropped.update(proper or [given])
         if spellings and not proper:
             logger.warning(
                 "%s drops nothing at %r; to drop that field at every depth, write %r",
@@ -442,6 +471,8 @@ def _table(
         annotated, *metadata = get_args(annotated)
         if check_of(dict, metadata, is_argument=False):
             logger.warning("%s: only constraints on its keys and values are checked", where)
+
+    # A bare `dict` counts as `dict[str, Any]`, and the values of a `Counter` are integers.
     rest = (int if Counter in (hint, get_origin(hint)) else Any,)
     pairs = [(*(get_args(alias) or (str,)), *rest)[:2] for alias in (hint, annotated)]
     keys, values = (
@@ -450,11 +481,15 @@ def _table(
         )
         for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
     )
+
     if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_frozen):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
     if keys.traits.stated:
         raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
-    for cls in keys.classes:  # generated methods have no file
+
+    # Keys are compared by their stored text, so a handwritten `__eq__` has no effect. A generated
+    # one has a file name like "<string>", or no Python code at all.
+    for cls in keys.classes:
         if not getattr(getattr(cls.__eq__, "__code__", None), "co_filename", "<").startswith("<"):
             logger.warning("%s compares keys by fields, and ignores %s.__eq__", where, cls.__name__)
     return keys, values
@@ -463,6 +498,7 @@ def _table(
 def _table_class(
     where: str, origin: Any, default: Any, values: ValueType
 ) -> Callable[..., StoredDict]:
+    """Return the constructor of the view for a dict, as its annotation `origin` asks."""
     if isinstance(default, dict) and type(default) not in (dict, origin):
         given = type(default).__name__
         is_offered = type(default) in DICTS
@@ -470,6 +506,7 @@ def _table_class(
         logger.warning(
             "%s acts as its annotation says, and ignores the %s: %s", where, given, advice
         )
+
     if origin is not defaultdict:
         return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
     try:
@@ -482,9 +519,10 @@ def _table_class(
 
 
 def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
-    """Those of a class and its bases, except the bases of another version, and theirs.
+    """Yield the converters that belong to a class's own version, with their names.
 
-    A base with another name and no version is a mixin.
+    In `class V3(V2)`, the converters of V2 and of its bases have run already, and must not run
+    again. Those of a mixin do count. A mixin is a base with another name and no version.
     """
     version = kind.machine_version
     earlier = set[type]()
@@ -493,6 +531,7 @@ def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
         if stated != version and (stated or getattr(base, "machine_name", "") == kind.machine_name):
             earlier.update(base.__mro__)
     own = [cls for cls in kind.__mro__ if cls not in earlier] if version > 1 else [kind]
+
     for name, member in ChainMap(*map(dict, map(vars, own))).items():
         if isinstance(member, partial) and member.func is Converter:
             raise ConfigError(f'{kind.__name__}.{name} names no field, as in @converts("seats")')
@@ -506,7 +545,10 @@ def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
 def _steps(
     kind: type[Machine], fields: dict[str, str], drops: list[str]
 ) -> dict[str, FieldMigration]:
-    """The steps of a class's migration."""
+    """Check a class's converters, and return them by the stored name of the field that they fill.
+
+    `fields` has the stored name of each attribute.
+    """
     steps: dict[str, FieldMigration] = {}
     used = [*drops]
     for name, member in _converters(kind):
@@ -519,6 +561,7 @@ def _steps(
             raise ConfigError(f"{where} must convert a field, and have a name that no field has")
         if len(parameters) != 1 or parameters[0] not in hints:
             raise ConfigError(f"{where} must take only the old value, as in (old: OldType)")
+
         field = fields[member.field]
         source = field if member.source == member.field else member.source
         old = _with_names(member.function, parameters[0], hints[parameters[0]], where)
@@ -529,6 +572,7 @@ def _steps(
             is_record(hints.get("return")),
         )
         used += {field, source}
+
     for name in used:
         if used.count(name) > 1:
             raise ConfigError(f"{kind.__name__} converts or drops {name!r} more than once")
@@ -563,7 +607,10 @@ def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tu
 
 
 def _with_names(function: Any, name: str, hint: Any, where: str) -> Any:
-    """A function's hint. It keeps its metadata if that names a class in a union."""
+    """Return `hint`, or the full annotation of `name` if that has a `Stored`.
+
+    Constraints do not apply to answers or to old values, but a `Stored` decides a union's tags.
+    """
     annotated = _hints(function, where, has_extras=True).get(name)
     return annotated if "Stored(" in repr(annotated) else hint
 
@@ -616,6 +663,7 @@ def _check_rest(kind: type[Machine], known: set[str]) -> None:
 
 
 def _wraps_command(name: str, value: Any) -> bool:
+    """Whether an attribute is a decorator's wrapper around the command of the same name."""
     inner = [inspect.getattr_static(value, "__wrapped__", None)]
     if isinstance(value, FunctionType):
         for cell in value.__closure__ or ():
@@ -625,12 +673,14 @@ def _wraps_command(name: str, value: Any) -> bool:
 
 
 def _check_plain(function: Callable[..., Any], called: str) -> None:
+    """Raise ConfigError for a coroutine or generator, whose body would run after the command."""
     tests = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
     if any(test(function) for test in tests):
         raise ConfigError(f"{called} must finish before it returns: make it a plain method")
 
 
 def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> Method:
+    """Describe the command that is the attribute `name` of a class. Raises ConfigError."""
     called = f"{kind.machine_name}.{name.lower()}"
     _check_plain(command.method, called)
     signature = signature_of(command.method)
@@ -714,7 +764,12 @@ def _since(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> i
 
 
 def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method:
-    """Keep `since` from serving a version whose CELLO would arrive as VIOLA."""
+    """Return the method without support for the versions that number its enums differently.
+
+    Members are sent by value. If version 2 inserts VIOLA before CELLO, `auto()` renumbers them, and
+    a CELLO from version 1 would arrive as a VIOLA. That breaks the promise of `since`, so we
+    exclude the last such version and all before it, and warn.
+    """
     classes = [kind]
     numbers = method.numbers
     last = 0
@@ -744,11 +799,17 @@ def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method
 
 
 def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:
-    """In `class V4(V2, earlier=[V3])`, V2's `since=1` says nothing about V3, unless V3 does."""
+    """Return the versions that an inherited command does not serve, in spite of its `since`.
+
+    Take `class V4(V2, earlier=[V3])`, where V2 has a command with `since=1`. That promise was made
+    before version 3, which may have changed the meaning. So version 3 is skipped, unless its own
+    command serves version 2.
+    """
     bases: Any = (cls for cls in kind.__mro__[1:] if issubclass(cls, Machine) and name in dir(cls))
     base = None if name in vars(kind) else next(bases, None)
     if base is None or base.machine_name != kind.machine_name:
         return ()
+
     last = base.machine_version or 1
     for cls in sorted(kind.machine_earlier, key=lambda cls: cls.machine_version):
         method = shape_of(cls).methods.get(name)

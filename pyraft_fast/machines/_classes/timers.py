@@ -3,6 +3,18 @@
 A timer is an item of a table, so it is stored with the write that sets it. When it is due, the
 leader calls a hidden write that removes it and runs its command. Both happen or neither, so it does
 no harm if two leaders do that. `_server.stage.timers` has the leader's part.
+
+If the command raises, the timer stays, since the whole write is undone. The leader then calls the
+hidden write again with the error, which postpones the timer by 1, 2, 4 ... seconds. An operator can
+put a *hold* on a timer, or on all of them, to keep them from running.
+
+Clocks may be set while a timer waits. One that was set with `at` follows the calendar. One that was
+set with `after(900)` must still run after 900 seconds. So it remembers, as its `clock`, by how much
+the wall clock differed from the log's steady clock (`store.shift_ms`). If that difference grows by
+an hour, `_due` adds an hour to the stored time.
+
+A timer may outlive the release that set it. Its arguments are stored as plain data, and are checked
+again by the release that runs it.
 """
 
 from __future__ import annotations
@@ -46,8 +58,9 @@ EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND: Final = timedelta(milliseconds=1)
 RETRY_SECONDS_MAX: Final = 600
 PAGE_TIMERS: Final = 100
+# Decodes only the `command` of a stored timer.
 COMMAND_OF: Final[Any] = msgspec.msgpack.Decoder(msgspec.defstruct("Call", ["command"])).decode
-REASONS_MAX: Final = 5
+REASONS_MAX: Final = 5  # in the result of `misfits`
 KEY_LENGTH_SHOWN: Final = 1000
 
 
@@ -106,28 +119,31 @@ class TimerTable(StoredDict):
         super().__init__(title, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
         self._functions = {name: method.positional for name, method in self._writes.items()}
+
         # Arguments are stored as plain data, so only the method can tell that they are secret.
         self.secret_commands = {
             name
             for name, method in self._writes.items()
             if any(form.traits.has_secrets for form in method.forms)
         }
+
         self._by_due: Index[Timer] = Index(title, "due").over(self)
         self._by_clock: Index[Timer] = Index(title, "clock", "due").over(self)
         self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
         self._serial = 0
-        self._firing: Timer | None = None
+        self._firing: Timer | None = None  # the timer whose command is running
 
     def name_of(self, key: Any) -> str:
-        """Any key counts as its text. A set's is sorted, since its order differs by process."""
-        if isinstance(key, set | frozenset) and not self.has(str(key)):  # as release 0.5 named it
+        """Return a key's text. A set is sorted, since its order differs between processes."""
+        # A timer from release 0.5 may still be stored under the unsorted text.
+        if isinstance(key, set | frozenset) and not self.has(str(key)):
             return f"{{{', '.join(sorted(map(repr, key)))}}}"
         return str(key)
 
     find_name = name_of
 
     def touched(self, names: Any) -> None:
-        """Also tell the leader, whose next timer may be another one now."""
+        """Report changed items. The scheduler is told too, since another timer may be next now."""
         super().touched(names)
         self.transaction.on_timers()
 
@@ -143,7 +159,10 @@ class TimerTable(StoredDict):
         return clock_correction(clock, self.transaction.store.shift_ms)
 
     def _due(self, timer: Timer) -> datetime:
-        """This never raises, since every node asks it of stored timers outside any write."""
+        """Return when a timer is due by today's clock.
+
+        This must never raise, since every node calls it for stored timers, outside any write.
+        """
         due = timer.due if timer.due.tzinfo else timer.due.replace(tzinfo=timezone.utc)
         try:
             return due + self._correction(timer.clock)
@@ -151,7 +170,7 @@ class TimerTable(StoredDict):
             return due
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
-        """Also check the time of a timer that a write has edited."""
+        """Encode an item. A write may have edited the timer in place, so its time is checked."""
         if self.overlay is not None and isinstance(value, Timer):
             _check_due(value)
         return super().kept(form, name, value, before)
@@ -159,7 +178,7 @@ class TimerTable(StoredDict):
     # For the machine's writes
 
     def after(self, seconds: float | timedelta, *, key: Any = None) -> Any:
-        """See `Timers`."""
+        """Return a proxy on which calling a write schedules it, to run after this delay."""
         try:
             delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
         except TypeError:
@@ -168,16 +187,17 @@ class TimerTable(StoredDict):
         return LaterCalls(partial(self._setter, self._now + delay, self._clock, key))
 
     def at(self, time: datetime, *, key: Any = None) -> Any:
-        """See `Timers`."""
+        """Return a proxy on which calling a write schedules it, to run at this time."""
         if not isinstance(time, datetime) or time.utcoffset() is None:
             raise CommandError(f"{self.title}.at needs a datetime with a time zone, not {time!r}")
         return LaterCalls(partial(self._setter, time.astimezone(timezone.utc), "", key))
 
     def cancel(self, key: Any) -> bool:
-        """See `Timers`."""
+        """Remove a timer, and return whether there was one."""
         return self.pop(key, None) is not None
 
     def _setter(self, due: datetime, clock: str, key: Any, command: str) -> Callable[..., None]:
+        """Return the function that takes the arguments of `command`, and stores its timer."""
         if command not in self._writes:
             raise AttributeError(f"a timer can only call a @write, and {command!r} is none")
 
@@ -186,6 +206,8 @@ class TimerTable(StoredDict):
             transaction = self.transaction
             words = method.words(args, kwargs, is_stored=True)[1:]
             self._arguments(command, words)  # a mistake shows now, and not when the timer is due
+
+            # Records in the arguments keep the fields that only another release knows.
             if transaction.has_unknown:
                 bound = method.signature.bind(*args, **kwargs)
                 bound.apply_defaults()
@@ -193,23 +215,26 @@ class TimerTable(StoredDict):
                 for form, at in _with_records(method, words):
                     data = decode(encode(words[at]))
                     words[at] = transaction.unknown.restore(None, form, data, values[at])
+
+            # A timer that keeps setting itself for the same past time would stay first in line for
+            # ever, and no later timer would run. So it moves up to the present.
             timer = Timer(command, words, due, 0, "", clock)
             firing = self._firing
             if firing is not None and firing.command == command and due <= self._due(firing):
-                timer.due = self._now  # or it would stay ahead of all later timers for ever
+                timer.due = self._now
             self[self._new_key() if key is None else key] = timer
 
         return set_timer
 
     def _writer(self, command: str) -> Any:
-        """A write with the codecs that store its arguments at this level."""
+        """Return a write's `Method`, with the codecs that all nodes know at the cluster's level."""
         rules = self.transaction.current_rules()
         method = self._writes[command]
         is_current = all(rules.writer_of(form) is form for form in method.forms)
         return method if is_current else method.with_forms(rules.writer_of)
 
     def _new_key(self) -> str:
-        """Timers of the same instant run in the order of their keys, so these keys grow."""
+        """Make up a key. These keys grow, since timers of one instant run in the order of keys."""
         while True:
             self._serial = (self._serial + 1) % 16**8
             if (key := f"@{self.transaction.store.now_ms:x}{self._serial:08x}") not in self:
@@ -223,32 +248,41 @@ class TimerTable(StoredDict):
         count = len(method.parameters)
         if len(words) < method.least or (len(words) > count and method.more is None):
             raise CommandError(f"{method.name} does not take {len(words)} arguments")
+
         parameters = [*method.parameters, *[method.more] * (len(words) - count)]
         values = [
             (param.read if param.intake is None else param.intake.accept)(word, True)
             for param, word in zip(parameters, words, strict=False)
         ]
+
         for form, at in _with_records(method, words):
             for record in records_in(form.codec, words[at], values[at]):
                 _refuse_renamed(method.name, record)
         return values
 
     def checked(self, timer: Timer) -> Timer:
-        """A converter's result. Raises CommandError if its write would fail or misread it."""
+        """Check a timer that a migration's converter returns, and make its arguments plain data.
+
+        Raises CommandError if its write would refuse or misread them.
+        """
         if not isinstance(timer, Timer):
             raise CommandError(f"it must return a Timer, not {type(timer).__name__}")
         _check_due(timer)
         if timer.command not in self._writes:
             return timer
+
         words = [*timer.arguments]
         forms = self._writer(timer.command).forms
         for at, word in enumerate(words):
             if forms and word is not None:  # an old enum's member counts by its name
                 words[at] = plain(forms[min(at, len(forms) - 1)].root.lower(word, CONVERTED_CALL))
         timer, words = replace(timer, arguments=words), decode(encode(words))
+
+        # A converter sees Decimal("20") as "20". If it multiplies that by 100 to get cents, the
+        # result is a text of 200 digits, which must not pass for a number.
         values = self._arguments(timer.command, words) if words else []
         for word, value in zip(words, values, strict=True):
-            if type(word) is str and type(value) in (int, float):  # such as "20" * 100
+            if type(word) is str and type(value) in (int, float):
                 raise CommandError(
                     f"{timer.command} takes a number, not the text {word[:40]!r}; the arguments "
                     "of a timer are plain data, in which a Decimal is text"
@@ -256,12 +290,13 @@ class TimerTable(StoredDict):
         return timer
 
     def completed(self, stored: bytes) -> bytes:
-        """A stored timer with every field of the records in its arguments. Raises CommandError."""
+        """Fill in the defaults of the records in a timer's arguments. Raises CommandError."""
         timer = decode(stored)
         unknown = UnknownFields()
         command = timer["command"]
         words = timer["arguments"]
         values = self._arguments(command, decode(encode(words)))
+
         for form, at in _with_records(self._writer(command), words):
             if form.traits.has_defaults:
                 unknown.note(form, words[at], values[at])
@@ -272,12 +307,17 @@ class TimerTable(StoredDict):
     # For the leader
 
     def fire(self, machine: Any, key: str, due_ms: int, error: str, command: str) -> bool:
-        """Run a timer, or with `error`, note that this has failed. False if it may not run now."""
+        """Run the timer `key`, or with `error`, record its failure and postpone it.
+
+        Returns False and changes nothing if the timer is held, is not due yet, or no longer matches
+        `due_ms` and `command`. It may have run or been replaced since the caller saw it.
+        """
         timer = self.get(key)
         if timer is None or not _ms(self._due(timer)) == due_ms <= self.transaction.store.wall_ms:
             return False
         if command not in ("", timer.command) or self._is_held(key):
             return False
+
         if error:
             pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
             timer.due, timer.failures = self._now + pause, timer.failures + 1
@@ -286,6 +326,7 @@ class TimerTable(StoredDict):
             if len(encode(timer)) > ITEM_BYTES_MAX:  # the failure must still count
                 timer.error = ""
             return True
+
         del self[key]  # first, since the command may set it again
         self._firing = timer
         try:
@@ -305,10 +346,16 @@ class TimerTable(StoredDict):
         return ALL in holds or hold_name(self.title, key) in holds
 
     def earliest(self, now_ms: int, count: int) -> list[list[Any]]:
-        """The arguments of the hidden write for up to `count` due timers, or else for the next."""
+        """Return the arguments for `fire` of up to `count` timers, the earliest first.
+
+        Some may not be due yet. They tell the caller how long it can sleep.
+        """
         holds = holds_of(self.transaction.databases)
         if ALL in holds:
             return []
+
+        # Stored times are comparable only among timers with the same clock. For each clock, take
+        # the due timers, or else the next one. Ask for extra keys, since some may be held.
         calls: list[list[Any]] = []
         for clock in _distinct(self._by_clock, "clock"):
             due = clock, EPOCH + now_ms * MILLISECOND - self._correction(clock)
@@ -317,6 +364,8 @@ class TimerTable(StoredDict):
                 if keys := [key for key in keys if not self._is_held(key)][:most]:
                     break
             calls += [[key, _ms(self._due(self[key])), "", self[key].command] for key in keys]
+
+        # Sort by time and then by key. Below level 6, the hidden write takes only those two.
         end = None if self.transaction.rules.names_timers else 2
         return [call[:end] for call in sorted(calls, key=lambda call: call[1::-1])[:count]]
 
@@ -325,12 +374,14 @@ class TimerTable(StoredDict):
         return _distinct(self._by_command, "command")
 
     def misfits(self) -> Counter[str]:
-        """Why timers would fail before their write begins, and how many for each reason."""
+        """Count the timers whose arguments this release would refuse, by the commonest reasons."""
         reasons: Counter[str] = Counter()
         for timer in self.values():
             try:
                 self._arguments(timer.command, timer.arguments)
             except CommandError as error:
+                # Cut the value out of the message, so that timers with the same fault count
+                # together.
                 reasons[re.sub(r", not .*?: ", ": ", str(error))] += 1
         return Counter(dict(reasons.most_common(REASONS_MAX)))
 
@@ -350,6 +401,7 @@ class TimerTable(StoredDict):
 
     def counts(self) -> dict[str, Any]:
         """How many timers there are, how many have failed, and how many are held."""
+        # The range from (name, 1) to the end of `name` has the timers with at least one failure.
         failing = sum(self._by_command.count((name, 1), name) for name in self._commands())
         is_all = ALL in holds_of(self.transaction.databases)
         return {
@@ -384,14 +436,17 @@ class TimerTable(StoredDict):
 
 
 class LaterCalls:
-    """The proxy that `after` and `at` return. Calling one of its attributes sets the timer."""
+    """The proxy that `after` and `at` return. Calling one of its attributes sets the timer.
+
+    A bare `timers.after(5)` sets nothing, so we warn if the proxy is dropped without a call.
+    """
 
     def __init__(self, setter: Callable[[str], Callable[..., None]]) -> None:
         self.__setter = setter
         self.__is_used = False
 
     def __getattr__(self, name: str) -> Callable[..., None]:
-        self.__is_used = True  # an AttributeError says enough
+        self.__is_used = True  # if the next line raises, no warning is needed
         set_timer = self.__setter(name)
         self.__is_used = False
 
@@ -426,7 +481,7 @@ def commands_in(table: StoredDict, skipped: Container[str] = ()) -> Counter[str]
 
 
 def _distinct(index: Index[Timer], field: str) -> Iterator[str]:
-    """The values of an index's first field."""
+    """Yield each value of an index's first field once, jumping from one to the next."""
     low = ""
     while timers := index.values(low=low, limit=1):
         yield getattr(timers[0], field)
@@ -442,7 +497,12 @@ def _with_records(method: Any, words: list[Any]) -> Iterator[tuple[ValueType, in
 
 
 def _refuse_renamed(command: str, record: Record) -> None:
-    """Raise CommandError if a field would take its default while the data have another name."""
+    """Raise CommandError if a record in a timer's arguments seems to have a renamed field.
+
+    Suppose the timer has {"fee": 5}, and the class now has `charge: int = 0`. The write would run
+    with a charge of 0. We suspect that if an unknown field's data fit a field that is absent. Any
+    `Stored(name=...)` on that field settles the question.
+    """
     given = record.codec.by_name(record.data)
     codec = record.codec
     lacking = [
@@ -460,7 +520,10 @@ def _refuse_renamed(command: str, record: Record) -> None:
 
 
 def firing(field: str) -> Callable[..., bool]:
-    """The hidden write of a machine that has timers in this field. `command` is for log readers."""
+    """Make the hidden write that runs the timers in `field`.
+
+    Its argument `command` shows a reader of the log which write the timer has called.
+    """
 
     def fire(self: Any, key: str, due_ms: int, error: str = "", command: str = "") -> bool:
         """Runs a timer that is due."""
