@@ -119,7 +119,10 @@ def _put_back(items: dict[str, Any], name: str, value: Any) -> None:
 
 def _refill(container: Any, contents: Any) -> None:
     container.clear()
-    (container.update if isinstance(container, (dict, set)) else container.extend)(contents)
+    if isinstance(container, (dict, set)):
+        container.update(contents)
+    else:
+        container.extend(contents)
 
 
 def _set_slot(slot: MemberDescriptorType, owner: Any, value: Any) -> None:
@@ -191,10 +194,9 @@ def _fields_of(method: Method) -> Counter[tuple[int, str]]:
 def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:
     """Run another machine's command under a savepoint, and return its answer."""
     bound = method.signature.bind(*args, **kwargs)
-    given, parameters = (
-        bound.arguments,
-        dict(zip(method.signature.parameters, (*method.parameters, method.more), strict=False)),
-    )
+    given = bound.arguments
+    in_order = (*method.parameters, method.more)
+    parameters = dict(zip(method.signature.parameters, in_order, strict=False))
     for name, value in given.items():
         parameter = parameters[name]
         if parameter is not None:

@@ -298,35 +298,23 @@ def _inspect(kind: type[Machine]) -> Shape:
     base = get_type_hints(Machine)
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
     check_names(kind, hints)
-    for parent in () if kind.machine_version else kind.__mro__[1:]:
-        stated = vars(parent)
-        if stated.get("machine_name") == kind.machine_name and stated["machine_version"] > 1:
-            logger.warning(
-                "%s states no version, so it takes the data of version 1 without the migration of "
-                "%s; repeat version= and earlier=",
-                kind.__name__,
-                parent.__name__,
-            )
+    _warn_of_missing_version(kind)
     _check_plain(kind.migrate, f"{kind.__name__}.migrate")
+
     state = StateFields(kind)
     annotated = _hints(kind, kind.__name__, has_extras=True)
     for name, hint in hints.items():
         if not (get_origin(hint) is ClassVar or hint is ClassVar or name in indexes):
             state.add(name, hint, annotated[name])
     _check_rest(kind, {*hints})  # a ClassVar says that it is a constant
-    methods = {
-        name: _method(kind, name, value)
-        for name, value in inspect.getmembers(kind, lambda value: isinstance(value, Command))
-    }
-    if not methods:
-        raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
-    for name, other in pairwise(sorted(methods, key=str.lower)):
-        if name.lower() == other.lower() and methods[name].function is not methods[other].function:
-            raise ConfigError(f"{kind.__name__} has {name} and {other}, but commands ignore case")
+
+    methods = _methods(kind)
     state.table_classes.update(dict.fromkeys(state.timers, partial(TimerTable, methods=methods)))
+
     tables = {state.stated.get(name, name): forms for name, forms in state.tables.items()}
     for name, index in indexes.items():
         index.check(f"{kind.__name__}.{name}", tables)
+
     drops = [name for name in kind.machine_drops if not state.drop(name)]
     steps = _steps(kind, state.names, drops)
     for step, advice in _repeated_steps(kind, state.names.values()):
@@ -336,25 +324,45 @@ def _inspect(kind: type[Machine]) -> Shape:
             step,
             advice,
         )
+
+    # All checks have passed, so the class can get its descriptors.
     implicit = implicit_fields(kind, {*hints, *base, *state.names.values(), "_shape"})
     for name, place in (*state.places.items(), *implicit.items()):
         setattr(kind, name, place)
     return Shape(
-        kind,
-        state.tables,
-        state.fields,
-        state.defaults,
-        methods,
-        indexes,
-        steps,
-        state.table_classes,
-        frozenset(state.empties),
-        {name: field.form for name, field in implicit.items()},
-        state.timers,
-        {},
-        state.stated,
-        drops,
+        kind=kind,
+        tables=state.tables,
+        fields=state.fields,
+        defaults=state.defaults,
+        methods=methods,
+        indexes=indexes,
+        steps=steps,
+        table_classes=state.table_classes,
+        empties=frozenset(state.empties),
+        implicit={name: field.form for name, field in implicit.items()},
+        timers=state.timers,
+        known_codes={},
+        stated=state.stated,
+        drops=drops,
     )
+
+
+def _warn_of_missing_version(kind: type[Machine]) -> None:
+    """Warn if a subclass of a versioned machine states no version, since none is inherited."""
+    if kind.machine_version:
+        return
+    for parent in kind.__mro__[1:]:
+        stated = vars(parent)
+        if stated.get("machine_name") == kind.machine_name and stated["machine_version"] > 1:
+            logger.warning(
+                "%s states no version, so it takes the data of version 1 without the migration of "
+                "%s; repeat version= and earlier=",
+                kind.__name__,
+                parent.__name__,
+            )
+
+
+# Fields
 
 
 class StateFields:
@@ -389,7 +397,8 @@ class StateFields:
         if name in self.names.values():
             raise ConfigError(f"{where}: another field is stored as {name!r}")
         self.names[attribute] = name
-        self.stated |= {name: attribute} if stored and stored.name else {}
+        if stored and stored.name:
+            self.stated[name] = attribute
         if stored is not None and stored.missing is not msgspec.UNSET:
             default = stored.missing
 
@@ -400,7 +409,7 @@ class StateFields:
             if default is not NONE:
                 raise ConfigError(f"{where}: timers need no default; set them in a write")
             self.tables[name] = ValueType(str, where), ValueType(Timer, where)
-            fire = Command(firing(attribute), True, False, is_internal=True)
+            fire = Command(firing(attribute), is_write=True, waits=False, is_internal=True)
             self.timers[name] = _method(kind, name, fire)
         elif hint in DICTS or origin in DICTS:
             if default is not NONE and default:
@@ -472,15 +481,17 @@ def _table(
         if check_of(dict, metadata, is_argument=False):
             logger.warning("%s: only constraints on its keys and values are checked", where)
 
-    # A bare `dict` counts as `dict[str, Any]`, and the values of a `Counter` are integers.
-    rest = (int if Counter in (hint, get_origin(hint)) else Any,)
-    pairs = [(*(get_args(alias) or (str,)), *rest)[:2] for alias in (hint, annotated)]
-    keys, values = (
-        ValueType(
+    def form_of(bare: Any, full: Any, place: str) -> ValueType:
+        return ValueType(
             bind(bare, kind, name), place, bare, bind(full, kind, name), scope=scope_of(kind, name)
         )
-        for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
-    )
+
+    # A bare `dict` counts as `dict[str, Any]`, and the values of a `Counter` are integers.
+    implied_value = int if Counter in (hint, get_origin(hint)) else Any
+    bare_types = [*(get_args(hint) or [str]), implied_value]
+    full_types = [*(get_args(annotated) or [str]), implied_value]
+    keys = form_of(bare_types[0], full_types[0], f"{where}, its keys")
+    values = form_of(bare_types[1], full_types[1], where)
 
     if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_frozen):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
@@ -490,7 +501,9 @@ def _table(
     # Keys are compared by their stored text, so a handwritten `__eq__` has no effect. A generated
     # one has a file name like "<string>", or no Python code at all.
     for cls in keys.classes:
-        if not getattr(getattr(cls.__eq__, "__code__", None), "co_filename", "<").startswith("<"):
+        code = getattr(cls.__eq__, "__code__", None)
+        is_generated = getattr(code, "co_filename", "<").startswith("<")
+        if not is_generated:
             logger.warning("%s compares keys by fields, and ignores %s.__eq__", where, cls.__name__)
     return keys, values
 
@@ -516,6 +529,9 @@ def _table_class(
             f"{where}: say what a missing key has, as in = defaultdict(lambda: ...)"
         ) from None
     return partial(DefaultTable, factory=factory)
+
+
+# Migrations
 
 
 def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
@@ -606,6 +622,9 @@ def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tu
             yield f"drops=[{name!r}] of {kind.__name__}", "clear that field in `migrate`"
 
 
+# Annotations and attributes
+
+
 def _with_names(function: Any, name: str, hint: Any, where: str) -> Any:
     """Return `hint`, or the full annotation of `name` if that has a `Stored`.
 
@@ -679,6 +698,23 @@ def _check_plain(function: Callable[..., Any], called: str) -> None:
         raise ConfigError(f"{called} must finish before it returns: make it a plain method")
 
 
+# Commands
+
+
+def _methods(kind: type[Machine]) -> dict[str, Method]:
+    """Describe all commands of a class, by attribute. Raises ConfigError."""
+    methods = {
+        name: _method(kind, name, value)
+        for name, value in inspect.getmembers(kind, lambda value: isinstance(value, Command))
+    }
+    if not methods:
+        raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
+    for name, other in pairwise(sorted(methods, key=str.lower)):
+        if name.lower() == other.lower() and methods[name].function is not methods[other].function:
+            raise ConfigError(f"{kind.__name__} has {name} and {other}, but commands ignore case")
+    return methods
+
+
 def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> Method:
     """Describe the command that is the attribute `name` of a class. Raises ConfigError."""
     called = f"{kind.machine_name}.{name.lower()}"
@@ -686,10 +722,12 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     signature = signature_of(command.method)
     hints = _hints(command.method, called)
     annotated = _hints(command.method, called, has_extras=True)
-    parameters: list[Parameter] = []
     scope = command.method, kind
+    without_self = [*signature.parameters.values()][1:]
+
+    parameters: list[Parameter] = []
     more = None
-    for declared in [*signature.parameters.values()][1:]:
+    for declared in without_self:
         if declared.name not in hints:
             raise ConfigError(
                 f"{called}: annotate the type of {declared.name!r}, as in {declared.name}: str"
@@ -711,14 +749,16 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
             more = parameter
         else:
             parameters.append(parameter)
+
     keywords = [
         name
         for name, parameter in signature.parameters.items()
         if parameter.kind is parameter.KEYWORD_ONLY
     ]
+
+    # Callers get a signature without `self`, whose annotations are types and not text.
     typed_parameters = [
-        parameter.replace(annotation=annotated[parameter.name])
-        for parameter in [*signature.parameters.values()][1:]
+        parameter.replace(annotation=annotated[parameter.name]) for parameter in without_self
     ]
     signature = signature.replace(
         parameters=typed_parameters,
@@ -726,25 +766,27 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
     )
     returned = _with_names(command.method, "return", hints.get("return", Any), called)
     answer = ValueType(bind(returned, kind, name), f"{called}, its answer", scope=scope)
+
     version = kind.machine_version or 1
     since = _since(kind, name, command)
     if type(since) is not int or not 1 <= since <= version:
         raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
+
     method = Method(
-        called,
-        command.method,
-        command.is_write,
-        command.waits,
-        command.grows,
-        tuple(parameters),
-        more,
-        answer,
-        signature,
-        since,
-        tuple(keywords),
-        command.is_internal,
-        _skipped(kind, name),
-        command.is_idle,
+        name=called,
+        function=command.method,
+        is_write=command.is_write,
+        waits=command.waits,
+        grows=command.grows,
+        parameters=tuple(parameters),
+        more=more,
+        answer=answer,
+        signature=signature,
+        since=since,
+        keywords=tuple(keywords),
+        is_internal=command.is_internal,
+        skipped=_skipped(kind, name),
+        is_idle=command.is_idle,
     )
     return _unless_renumbered(kind, name, method) if since < version else method
 
@@ -770,15 +812,13 @@ def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method
     a CELLO from version 1 would arrive as a VIOLA. That breaks the promise of `since`, so we
     exclude the last such version and all before it, and warn.
     """
-    classes = [kind]
     numbers = method.numbers
+    if not numbers:
+        return method
+
     last = 0
     member = ""
-    if numbers:
-        for later in classes:
-            earlier = (cls for cls in later.machine_earlier if hasattr(cls, "machine_version"))
-            classes += [cls for cls in earlier if cls not in classes]
-    for cls in classes[1:]:
+    for cls in _all_earlier(kind):
         old = shape_of(cls).methods.get(name)
         version = cls.machine_version or 1
         if old is not None and last < version < kind.machine_version and method.serves(version):
@@ -788,6 +828,7 @@ def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method
                     member = other
     if not last:
         return method
+
     logger.warning(
         "%s does not serve callers of version %d in spite of `since`, because %s has another "
         "number there",
@@ -796,6 +837,15 @@ def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method
         member,
     )
     return method._replace(skipped=(*method.skipped, range(method.since, last + 1)))
+
+
+def _all_earlier(kind: type[Machine]) -> list[type[Machine]]:
+    """Return the classes that a machine names as `earlier`, and those that they name in turn."""
+    classes = [kind]
+    for later in classes:  # the list grows during the loop
+        earlier = (cls for cls in later.machine_earlier if hasattr(cls, "machine_version"))
+        classes += [cls for cls in earlier if cls not in classes]
+    return classes[1:]
 
 
 def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:
@@ -813,5 +863,6 @@ def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:
     last = base.machine_version or 1
     for cls in sorted(kind.machine_earlier, key=lambda cls: cls.machine_version):
         method = shape_of(cls).methods.get(name)
-        last = max(last, cls.machine_version) if method and method.serves(last) else last
+        if method and method.serves(last):
+            last = max(last, cls.machine_version)
     return *_skipped(base, name), range(last + 1, kind.machine_version)

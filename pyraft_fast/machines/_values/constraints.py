@@ -41,7 +41,8 @@ def check_of(
     passes. `regex_engine` is None, unless pydantic is to judge the limits: then it names the engine
     for their patterns.
     """
-    notes, checks = list(_flattened(metadata)), []
+    notes = list(_flattened(metadata))
+    checks = []
 
     # pydantic takes over all notes but msgspec's, which it does not know.
     if is_argument and has_validator(notes):

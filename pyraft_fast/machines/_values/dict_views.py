@@ -71,7 +71,8 @@ class TableItems(TableValues, ItemsView[Any, Any]):
     def _item(self, name: str) -> Any:
         table = self._mapping
         table.has_read_items = True
-        return name if table.has_texts else table.read_key(name), table.fetch(name)
+        key = name if table.has_texts else table.read_key(name)
+        return key, table.fetch(name)
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
         table = self._mapping

@@ -287,7 +287,9 @@ def _is_equivalent(given: Any, back: Any) -> bool:
         return False
     if isinstance(back, Enum):
         back = back.value
-    return (given == back) is True or ((given != given) is True and (back != back) is True)
+    if (given == back) is True:  # the `==` of an array gives no bool
+        return True
+    return (given != given) is True and (back != back) is True  # both are NaN
 
 
 def _pairs(given: Any, back: Any) -> Iterable[tuple[Any, Any]]:

@@ -41,7 +41,11 @@ class Custom(Scalar):
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool) -> None:
         super().__init__(str | None if is_optional else str)
-        self.cls, self.place, self.is_optional, self.is_foreign = cls, place, is_optional, True
+        self.cls = cls
+        self.place = place
+        self.is_optional = is_optional
+        self.is_foreign = True
+
         # Most classes with a schema of their own are strings, and catalogs record them as such.
         self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
         if not self.is_text:

@@ -67,7 +67,11 @@ class Members(Custom):
         for (_, member), data in self._data.items():
             if not isinstance(member, Enum):
                 continue
-            if member.name == value.name if isinstance(value, Enum) else member.value == value:
+            if isinstance(value, Enum):
+                is_match = member.name == value.name
+            else:
+                is_match = member.value == value
+            if is_match:
                 return plain(data)
         if self._former is None:
             raise TypeError(f"{value!r:.100} is not a member of {title_of(self.cls)}")

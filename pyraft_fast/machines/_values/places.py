@@ -188,7 +188,9 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
             if not rest:
                 found[f"{path}.{name}"] = is_proper
         for step in steps_of(codec):
-            for text in filter(rest.startswith, {step.path, step.path and step.label}):
+            # The label of a field lacks its position. A step into a union is never written.
+            texts = {step.path, step.label} if step.path else {""}
+            for text in filter(rest.startswith, texts):
                 pending.append((step.codec, rest[len(text) :], path + step.path, outer, is_proper))
 
     # An exact match wins. In a union, the text may also lead to a class whose home is elsewhere,

@@ -52,7 +52,8 @@ class Deque(ItemsCodec):
         return data[1:] if is_bounded else data
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        items, maxlen = ItemsCodec.lower(self, value, purpose), getattr(value, "maxlen", None)
+        items = ItemsCodec.lower(self, value, purpose)
+        maxlen = getattr(value, "maxlen", None)
         is_bare = maxlen is None or (purpose.is_answer and not purpose.has_zones)
         return items if is_bare else [{MAXLEN: maxlen}, *items]
 
@@ -124,7 +125,8 @@ class DefaultMap(MapCodec):
 
     def __init__(self, key: Codec, item: Codec) -> None:
         super().__init__(key, item)
-        self.factory, self.is_foreign = factory_of(self.item), True
+        self.factory = factory_of(self.item)
+        self.is_foreign = True
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         factory = getattr(value, "default_factory", None) or self.factory
@@ -198,7 +200,8 @@ class Tagged(Choice):
         self, alternatives: dict[str, Codec], is_optional: bool, sent_as: dict[str, str]
     ) -> None:
         super().__init__([], {})
-        self.alternatives, self.is_foreign = alternatives, True
+        self.alternatives = alternatives
+        self.is_foreign = True
         self._pairs = {name: TupleCodec([Scalar(str), of]) for name, of in alternatives.items()}
         self.members = [*self._pairs.values()]
         if is_optional:
@@ -221,7 +224,8 @@ class Tagged(Choice):
         data = self.alternatives[name].lower(value, purpose)
         if purpose.is_shown:
             return data
-        return name if purpose.is_stored else self._sent_as.get(name, name), data
+        tag = name if purpose.is_stored else self._sent_as.get(name, name)
+        return tag, data
 
     def tags_none(self) -> bool:
         """Whether None belongs to an alternative, as in `Filter | object`."""
@@ -235,7 +239,8 @@ class Tagged(Choice):
         whether a record or enum inside it has, whether the two are unequal, in how many places, and
         whether a record has become one with another name.
         """
-        has_other_class, is_unequal = type(back) is not type(value), back != value
+        has_other_class = type(back) is not type(value)
+        is_unequal = back != value
         if not (is_unequal or self.rival_classes):
             return has_other_class, False, False, 0, False
 

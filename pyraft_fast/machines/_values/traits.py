@@ -37,82 +37,137 @@ class Traits:
     """
 
     def __init__(self, codec: Codec, has_validators: bool) -> None:
-        parts = self.parts = [*codec.walk(set())]
-        scalars = [part for part in parts if isinstance(part, Scalar)]
-        records = self.records = [part for part in parts if isinstance(part, RecordCodec)]
-        fields = [field for record in records for field, _ in record.fields]
-        infos = [info for scalar in scalars for info in scalar.infos]
-        self.kinds = {type(info) for info in infos}
+        self.parts = [*codec.walk(set())]
+        self.records = [part for part in self.parts if isinstance(part, RecordCodec)]
+        self._fields = [field for record in self.records for field, _ in record.fields]
+        self._scalars = [part for part in self.parts if isinstance(part, Scalar)]
+        self._custom = [part for part in self.parts if isinstance(part, Custom)]
+        self._foreign = [part for part in self.parts if isinstance(part, Foreign)]
+        self._revised = [part for part in self.parts if isinstance(part, Revised)]
+
+        # Each step may use the results of those before it.
+        self._describe_leaves()
+        self._describe_records()
+        self._describe_mutability()
+        self._describe_keys()
+        self._describe_storage()
+        self._describe_arguments(codec, has_validators)
+        self._describe_answers()
+
+    def _describe_leaves(self) -> None:
+        infos = [info for scalar in self._scalars for info in scalar.infos]
+        self.kinds = {type(info) for info in infos}  # such as msgspec's `IntType`
+        self.has_zones = kinds.DateTimeType in self.kinds
+        self.has_secrets = any(map(_is_secret, self.parts))
         self.enums = {info.cls for info in infos if isinstance(info, kinds.EnumType)}
+        # An enum with its own `_missing_` may read another release's member as one of ours.
         self.has_fallbacks = any(cls._missing_.__module__ != "enum" for cls in self.enums)
-        self.classes = tuple(record.cls for record in records)
-        foreign = [part for part in parts if isinstance(part, Foreign)]
-        custom = [part for part in parts if isinstance(part, Custom)]
-        revised = [part for part in parts if isinstance(part, Revised)]
-        self.has_two_forms = bool(revised)
-        self.has_iterables = any(part.is_iterable for part in revised)
-        self.has_open_models = any(record.takes_any_field for record in records)
-        foreign_classes = {cls for part in foreign for cls in part.classes}
+
+    def _describe_records(self) -> None:
+        # `all_classes` and `field_names` also cover the records in types that pydantic stores.
+        foreign_classes = {cls for part in self._foreign for cls in part.classes}
+        self.classes = tuple(record.cls for record in self.records)
         self.all_classes = {*self.classes, *foreign_classes}
         self.has_records = bool(self.all_classes)
+        self.has_open_models = any(record.takes_any_field for record in self.records)
+
+        fields = self._fields
         self.field_names = {field.stored_name for field in fields}
         self.field_names.update(*map(names_by_alias, foreign_classes))
-        self.has_parts = not isinstance(codec, Scalar)
-        self.is_mutable = any(part.is_mutable for part in parts)
+        # The fields with a `Stored(name=...)`, by that name.
+        self.stated = {field.stored_name: field.own_name for field in fields if field.own_name}
+        # The paths of removed fields to delete, such as ".lines[].note". `shape` fills this in.
+        self.dropped: set[str] = set()
+
+        # Stored records that lack a default are rewritten. So are those in pydantic's format.
+        self.has_defaults = any(field.has_default for field in fields)
+        self.has_defaults |= any(part.records for part in self._revised)
+        self.has_generated = any(field.is_generated for field in fields)
+
+    def _describe_mutability(self) -> None:
+        """Find out whether a write can change a fetched value in place, and how we could tell."""
+        self.is_mutable = any(part.is_mutable for part in self.parts)
+
         # A program can change its frozen records with `object.__setattr__`. Ours are left alone.
         self.may_be_forced = any(
             not issubclass(cls, tuple) and not cls.__module__.startswith("pyraft_fast.")
             for cls in self.classes
         )
-        # Changes inside such a value show only when it is encoded.
-        self.is_opaque = any(part.is_mutable for part in custom)
-        # The same goes for a class that has a hash, unless `immutable` lists it.
-        self.has_changing_hashables = any(part.is_only_hashable for part in foreign)
+
+        # We cannot look inside a custom class, so its changes show only when it is encoded.
+        # That holds even for one that has a hash, unless `immutable` lists it.
+        self.is_opaque = any(part.is_mutable for part in self._custom)
+        self.has_changing_hashables = any(part.is_only_hashable for part in self._foreign)
+
         # Immutable classes besides the scalars: markers of absent fields, and those like `Path`.
         self.leaves = (
             UnsetType,
             type(missing()),
-            *(part.cls for part in foreign if not part.is_mutable),
+            *(part.cls for part in self._foreign if not part.is_mutable),
         )
-        self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in parts)
-        self.has_validators = has_validators or any(isinstance(r, PydanticCodec) for r in records)
-        self.has_defaults = any(field.has_default for field in fields)
-        self.has_defaults |= any(part.records for part in revised)  # the former form counts as one
-        self.stated = {field.stored_name: field.own_name for field in fields if field.own_name}
-        self.dropped: set[str] = set()  # paths of removed fields to delete, such as ".lines[].note"
-        self.has_generated = any(field.is_generated for field in fields)
-        self.has_zones = kinds.DateTimeType in self.kinds
-        # Equal keys may be written differently.
-        self.has_spellings = bool(self.kinds & SPELLED) or not all(f.is_compared for f in fields)
-        self.has_changing_text = any(map(_has_changing_text, foreign))
-        self.is_recursive = kinds.AnyType in self.kinds or any(r.is_recursive for r in records)
-        self.is_recursive |= any(isinstance(part, Backlink) for part in parts)
-        self.has_sets = any(map(_is_set, parts))
-        self.has_unsortable_sets = any(map(_is_unsortable_set, parts))
-        self.has_mixed_scalars = any(map(_is_mixed, scalars))
+
+    def _describe_keys(self) -> None:
+        """Find the ways in which equal keys could get different texts, or different keys one."""
+        compares_all_fields = all(field.is_compared for field in self._fields)
+        self.has_spellings = bool(self.kinds & SPELLED) or not compares_all_fields
+        self.has_changing_text = any(map(_has_changing_text, self._foreign))
+        self.has_sets = any(map(_is_set, self.parts))
+        self.has_unsortable_sets = any(map(_is_unsortable_set, self.parts))
+        self.has_mixed_scalars = any(map(_is_mixed, self._scalars))
+
+    def _describe_storage(self) -> None:
+        self.has_two_forms = bool(self._revised)  # our own format, and pydantic's
+        self.has_iterables = any(part.is_iterable for part in self._revised)
+        # msgspec could not decode the type by itself.
+        self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in self.parts)
+
+        # Values may be nested to any depth.
+        self.is_recursive = (
+            kinds.AnyType in self.kinds
+            or any(record.is_recursive for record in self.records)
+            or any(isinstance(part, Backlink) for part in self.parts)
+        )
+
         # Release 0.9 treats such a type differently; see `_legacy.machines.level9_codecs`.
         self.differs_at_level_9 = (
             self.has_changing_hashables
             or self.has_unsortable_sets
-            or any(isinstance(part, Tagged) and part.rival_classes for part in parts)
+            or any(isinstance(part, Tagged) and part.rival_classes for part in self.parts)
         )
-        self.hides_bools = any(scalar.hides_bools for scalar in scalars)
-        self.hides_bools |= self.has_open_models or any(map(_may_hide_bools, custom))
-        self.packs_answers = bool(records) and not self.hides_bools  # see `ValueType.pack_reply`
-        self.may_show_bools = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
-        self.may_show_bools |= self.hides_bools
-        self.may_show_bools |= any(record.shows_itself or record.has_extras for record in records)
-        # A stored value can be shown without its type.
-        self.is_shown_as_stored = not (
-            any((part.is_foreign and part not in records) or _has_own_tags(part) for part in parts)
-            or any(one.shows_itself or one.has_extras or one.is_array for one in records)
-            or any(field.name != field.stored_name for field in fields)
-        )
-        self.has_secrets = any(map(_is_secret, parts))
+
+    def _describe_arguments(self, codec: Codec, has_validators: bool) -> None:
+        has_pydantic_records = any(isinstance(record, PydanticCodec) for record in self.records)
+        self.has_validators = has_validators or has_pydantic_records
+
+        # These three concern only the outermost type. They decide how a word is read.
+        self.has_parts = not isinstance(codec, Scalar)
         self.takes_text = _takes_text(codec)
         self.takes_bytes = any(
             isinstance(part, Scalar) and part.allows(*BYTES)
             for part in getattr(codec, "members", [codec])
+        )
+
+    def _describe_answers(self) -> None:
+        parts, records = self.parts, self.records
+        has_own_output = any(record.shows_itself or record.has_extras for record in records)
+
+        # Answers carry True as 1. With `may_show_bools` there may be some to convert. With
+        # `hides_bools` the receiver cannot convert them back by the type, as for `bool | int`.
+        self.hides_bools = (
+            any(scalar.hides_bools for scalar in self._scalars)
+            or self.has_open_models
+            or any(map(_may_hide_bools, self._custom))
+        )
+        has_bool_leaves = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
+        self.may_show_bools = has_bool_leaves or self.hides_bools or has_own_output
+        self.packs_answers = bool(records) and not self.hides_bools  # see `ValueType.pack_reply`
+
+        # The stored data can be shown to an operator as they are, without a pass of the codec.
+        self.is_shown_as_stored = not (
+            any((part.is_foreign and part not in records) or _has_own_tags(part) for part in parts)
+            or has_own_output
+            or any(record.is_array for record in records)
+            or any(field.name != field.stored_name for field in self._fields)
         )
 
 

@@ -357,4 +357,6 @@ def escape_null(data: Any) -> Any:
 
 def unescape_null(name: str) -> str | None:
     """The opposite of `escape_null`."""
-    return None if name == "null" else name[1:] if NULL_LIKE.fullmatch(name) else name
+    if name == "null":
+        return None
+    return name[1:] if NULL_LIKE.fullmatch(name) else name

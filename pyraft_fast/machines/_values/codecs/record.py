@@ -196,7 +196,7 @@ class RecordCodec(Codec):
         Raises TypeError if it has a field that we lack and also lacks one of ours. That suggests a
         typo or a rename, after which a default would silently replace the real value.
         """
-        entries, lacking = records.fields_in(value), []
+        entries = records.fields_in(value)
         unused = {*entries} - {*self.tag, TAG}
 
         # A migration may set a new field on an instance of the old class, as in `old.due = 5`.
@@ -206,6 +206,8 @@ class RecordCodec(Codec):
                 if slot.name in added and slot.stored_name not in entries:
                     entries[slot.stored_name] = getattr(value, slot.name)
                     unused.add(slot.stored_name)
+
+        lacking = []
         for slot in self._slots:
             names = unused & {slot.stored_name, slot.shown_name}
             if not names:
@@ -228,7 +230,9 @@ class RecordCodec(Codec):
         return self._lower_fields(value, purpose)
 
     def _lower_fields(self, value: Any, purpose: Purpose) -> Any:
-        data, is_short, items = self.tag.copy(), False, self._items_of(value)
+        data = self.tag.copy()
+        items = self._items_of(value)
+        is_short = False  # a field is absent that is required, or has a default
         if self.may_omit and not purpose.is_legacy:
             self.omit(value, items, purpose)
 
@@ -461,7 +465,8 @@ class RecordCodec(Codec):
         may_keep = purpose.is_stored and not self._is_renamed
         if self.stored_names and (purpose.is_strict or purpose.is_text):
             entries = self._with_stored_names(entries, purpose.is_text)
-        fields, items = entries, values_in_order(entries, self._names) if may_keep else None
+        fields = entries
+        items = values_in_order(entries, self._names) if may_keep else None
         if items is None:
             fields = self._blank.copy()
             items = [entries.get(slot.stored_name, UNSET) for slot in self._slots]
