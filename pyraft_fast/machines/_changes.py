@@ -39,7 +39,7 @@ from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 M = TypeVar("M", bound=Machine)
 K = TypeVar("K")
 T = TypeVar("T")
-AGAIN_SECONDS: Final = 0.1  # before asking for the whole state again
+RETRY_SECONDS: Final = 0.1  # before asking for the whole state again
 CHANGES_AT_ONCE: Final = 100  # before a coroutine yields to its event loop
 
 
@@ -168,7 +168,7 @@ class Changes(Generic[M]):
             # Find the reader's position in the buffer. The number stays None if it is not there.
             if self.number is None and self.position is not None:
                 if not feed.cluster() and not feed.has_ended:  # the node is still starting
-                    yield AGAIN_SECONDS
+                    yield RETRY_SECONDS
                     continue
                 self.number = feed.find(self.position)
 
@@ -231,7 +231,7 @@ class Changes(Generic[M]):
             read.leave()
         if isinstance(read.value, Unavailable):  # a read is always safe to repeat
             if not self._feed.has_ended:
-                yield AGAIN_SECONDS
+                yield RETRY_SECONDS
             return None
 
         # Unless the state has come decoded, another thread decodes it, since that may take long.
@@ -305,16 +305,16 @@ class Condition(AwaitableCall[T]):
         self._read.leave()
 
     def _take(self, found: Any) -> T:
-        if found is LATE:
+        if found is TIMED_OUT:
             raise TimeoutError(f"the condition did not become true within {self._seconds} s")
         return found  # type: ignore[no-any-return]
 
 
-class _Late:
+class _TimedOut:
     """Marks a timeout in place of a result."""
 
 
-LATE: Final = _Late()
+TIMED_OUT: Final = _TimedOut()
 
 
 def until(
@@ -329,8 +329,8 @@ def until(
         raise TypeError("a condition must be a plain function, not `async def`")
 
     def until(machine: M) -> Any:
-        # `wait` raises, which ends this attempt. After `seconds`, the result is LATE.
-        found = condition(machine) or machine.wait(seconds, LATE)
+        # `wait` raises, which ends this attempt. After `seconds`, the result is TIMED_OUT.
+        found = condition(machine) or machine.wait(seconds, TIMED_OUT)
         if isinstance(found, Iterator | Awaitable):  # it is true, whatever it would give
             raise TypeError(f"a condition must not return a {type(found).__name__}")
 
@@ -339,4 +339,4 @@ def until(
             return [*found]
         return found.copy() if isinstance(found, StoredDict) else found
 
-    return Condition(read("until", machines.reading(kind, until, (seconds, LATE))), seconds)
+    return Condition(read("until", machines.reading(kind, until, (seconds, TIMED_OUT))), seconds)

@@ -65,7 +65,7 @@ from pyraft_fast.machines._values.value_type import ValueType
 logger = get_logger(__name__)
 
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
-NONE: Final = inspect.Parameter.empty  # a field has no default, not even None
+NO_DEFAULT: Final = inspect.Parameter.empty  # a field has no default, not even None
 # The field with the state's version, in a machine that states one.
 VERSION: Final = "@version"
 # `_inspect` changes the class, so only one thread may run it. It also inspects earlier versions, so
@@ -299,14 +299,14 @@ def _inspect(kind: type[Machine]) -> Shape:
     hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
     check_names(kind, hints)
     _warn_of_missing_version(kind)
-    _check_plain(kind.migrate, f"{kind.__name__}.migrate")
+    _check_synchronous(kind.migrate, f"{kind.__name__}.migrate")
 
     state = StateFields(kind)
     annotated = _hints(kind, kind.__name__, has_extras=True)
     for name, hint in hints.items():
         if not (get_origin(hint) is ClassVar or hint is ClassVar or name in indexes):
             state.add(name, hint, annotated[name])
-    _check_rest(kind, {*hints})  # a ClassVar says that it is a constant
+    _check_unannotated(kind, {*hints})  # a ClassVar says that it is a constant
 
     methods = _methods(kind)
     state.table_classes.update(dict.fromkeys(state.timers, partial(TimerTable, methods=methods)))
@@ -406,13 +406,13 @@ class StateFields:
             raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
         if Timers in (hint, origin):
             # Timers are a table, with a hidden write of the same name that runs them.
-            if default is not NONE:
+            if default is not NO_DEFAULT:
                 raise ConfigError(f"{where}: timers need no default; set them in a write")
             self.tables[name] = ValueType(str, where), ValueType(Timer, where)
             fire = Command(firing(attribute), is_write=True, waits=False, is_internal=True)
             self.timers[name] = _method(kind, name, fire)
         elif hint in DICTS or origin in DICTS:
-            if default is not NONE and default:
+            if default is not NO_DEFAULT and default:
                 raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
             _, values = self.tables[name] = _table(kind, attribute, hint, annotated)
             self.table_classes[name] = _table_class(where, origin or hint, default, values)
@@ -427,10 +427,10 @@ class StateFields:
     def _add_default(self, where: str, name: str, default: Any) -> None:
         """Encode a field's default. A collection without one begins empty."""
         form = self.fields[name]
-        if default is NONE and isinstance(form.codec, ItemsCodec | MapCodec):
+        if default is NO_DEFAULT and isinstance(form.codec, ItemsCodec | MapCodec):
             self.empties.add(name)
             self.defaults[name] = form.keep(factory_of(form.codec)())
-        elif default is not NONE:
+        elif default is not NO_DEFAULT:
             try:
                 self.defaults[name] = form.keep(default)
             except (msgspec.ValidationError, TypeError) as error:
@@ -580,7 +580,7 @@ def _steps(
 
         field = fields[member.field]
         source = field if member.source == member.field else member.source
-        old = _with_names(member.function, parameters[0], hints[parameters[0]], where)
+        old = _hint_with_stored(member.function, parameters[0], hints[parameters[0]], where)
         steps[field] = FieldMigration(
             source,
             ValueType(old, where, scope=(member.function,)),
@@ -625,7 +625,7 @@ def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tu
 # Annotations and attributes
 
 
-def _with_names(function: Any, name: str, hint: Any, where: str) -> Any:
+def _hint_with_stored(function: Any, name: str, hint: Any, where: str) -> Any:
     """Return `hint`, or the full annotation of `name` if that has a `Stored`.
 
     Constraints do not apply to answers or to old values, but a `Stored` decides a union's tags.
@@ -641,8 +641,8 @@ def _is_field_specifier(default: Any) -> bool:
 
 
 def _default(kind: type[Machine], name: str) -> Any:
-    """A field's default, or NONE."""
-    value = inspect.getattr_static(kind, name, NONE)
+    """A field's default, or NO_DEFAULT."""
+    value = inspect.getattr_static(kind, name, NO_DEFAULT)
     return value.default if isinstance(value, Field | ImplicitField) else value
 
 
@@ -655,7 +655,7 @@ def _hints(source: Any, where: str, has_extras: bool = False) -> dict[str, Any]:
         ) from None
 
 
-def _check_rest(kind: type[Machine], known: set[str]) -> None:
+def _check_unannotated(kind: type[Machine], known: set[str]) -> None:
     """Refuse class attributes that look like state and would differ from node to node."""
     for name, value in vars(kind).items():
         is_ours = name in known or name.startswith("__")
@@ -691,7 +691,7 @@ def _wraps_command(name: str, value: Any) -> bool:
     return any(type(wrapped) is Command and wrapped.__name__ == name for wrapped in inner)
 
 
-def _check_plain(function: Callable[..., Any], called: str) -> None:
+def _check_synchronous(function: Callable[..., Any], called: str) -> None:
     """Raise ConfigError for a coroutine or generator, whose body would run after the command."""
     tests = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
     if any(test(function) for test in tests):
@@ -718,7 +718,7 @@ def _methods(kind: type[Machine]) -> dict[str, Method]:
 def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> Method:
     """Describe the command that is the attribute `name` of a class. Raises ConfigError."""
     called = f"{kind.machine_name}.{name.lower()}"
-    _check_plain(command.method, called)
+    _check_synchronous(command.method, called)
     signature = signature_of(command.method)
     hints = _hints(command.method, called)
     annotated = _hints(command.method, called, has_extras=True)
@@ -764,7 +764,7 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
         parameters=typed_parameters,
         return_annotation=annotated.get("return", signature.return_annotation),
     )
-    returned = _with_names(command.method, "return", hints.get("return", Any), called)
+    returned = _hint_with_stored(command.method, "return", hints.get("return", Any), called)
     answer = ValueType(bind(returned, kind, name), f"{called}, its answer", scope=scope)
 
     version = kind.machine_version or 1

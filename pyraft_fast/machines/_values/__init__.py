@@ -32,7 +32,8 @@ These rules always hold:
    without a number is one of the user's program.
 3. A newly stored record has all its defaults filled in, so that a later change of a default
    cannot change it.
-4. A record's validators and hooks take effect once. Loading it must not add the tax again.
+4. A record's validators and hooks take effect once. If one adds tax to a price, loading the record
+   must not add it again.
 
 These words recur:
 

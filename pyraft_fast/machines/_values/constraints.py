@@ -149,7 +149,7 @@ def _validator(hint: Any, metadata: list[Any]) -> Check:
         hint = Any
     else:
         return partial(models.parsed, models.adapter(annotate(hint, metadata)))
-    return partial(models.called, models.adapter(annotate(hint, metadata)).validate_python)
+    return partial(models.run_validator, models.adapter(annotate(hint, metadata)).validate_python)
 
 
 def _classes(hint: Any) -> Any:

@@ -79,7 +79,7 @@ class Foreign(Custom):
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
         # A class with a hash can be a key, but a write may still change it in place.
-        self.is_only_hashable = not (self.is_mutable or is_immutable(cls))
+        self.is_mutable_hashable = not (self.is_mutable or is_immutable(cls))
 
         # pydantic's schema tells us whether there are records or iterators inside.
         parts = [*models.schema_parts(self._adapter.core_schema)]
@@ -245,7 +245,7 @@ class Foreign(Custom):
             return self._enum_members[repr(data)]
         value = self._validated(data)
         if self._is_iterable and value is not None:  # a loop would use up pydantic's iterator
-            return models.called(list, value)
+            return models.run_validator(list, value)
         return value
 
     def _validated(self, data: Any) -> Any:
@@ -260,7 +260,7 @@ class Foreign(Custom):
             with contextlib.suppress(Exception):  # a validator may raise anything for a wrong form
                 return self._adapter.validate_python(data)
         if is_json:
-            return models.called(self._adapter.validate_json, data)
+            return models.run_validator(self._adapter.validate_json, data)
         return models.validated(self._adapter, data)
 
 

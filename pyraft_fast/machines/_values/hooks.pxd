@@ -5,7 +5,7 @@ cdef object UNSET
 
 
 @cython.final
-cdef class Contents:
+cdef class FieldBackup:
     cdef list _containers, _records, _opaque
     cdef set _seen
 
@@ -15,6 +15,6 @@ cdef class Contents:
     cpdef restore(self, dict fields)
 
 
-cdef bint _may_refer(attributes, dict fields) except -1
-cdef bint _may_stay(assigned, loaded) except -1
+cdef bint _may_refer_to_fields(attributes, dict fields) except -1
+cdef bint _is_equal_copy(assigned, loaded) except -1
 cdef bint _has_items(container, saved) except -1

@@ -4,8 +4,9 @@ Attributes that are not fields are not stored, so the hook must derive them agai
 real fields. So after `self.by_sku = Lookup(self.lines)`, a change through `by_sku` is a change to
 `lines`, however `Lookup` keeps them.
 
-The hook has had its effect on the fields before they were stored, and must not add the tax twice.
-Its edits are undone in place, which leaves all references to those objects valid.
+But the hook has had its effect on the fields before they were stored. If it adds tax to a price, it
+must not do so again at each load. So we undo its edits to the fields. That happens in place, which
+leaves all references to those objects valid.
 """
 
 from __future__ import annotations
@@ -78,22 +79,21 @@ def _member_with(cls: type[Enum], fields: dict[str, Any]) -> Enum:
 
 def _rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, Any]) -> Any:
     """An instance with exactly these fields, and the other attributes that its hook sets."""
-    contents = Contents(fields)
+    backup = FieldBackup(fields)
     record = new_object(cls, fields)
 
     # A hook may refuse a value that was valid when it was stored, such as a date that must lie
     # ahead. The record must load all the same, or no write could repair it.
     try:
         hook(record)
-
     except Exception as error:
         warn_underived(cls, error)
 
     # Undo the hook's edits inside the fields, and then its assignments to them.
-    contents.restore(fields)
-    has_derived = _may_refer(getattr(record, "__dict__", {}), fields)
+    backup.restore(fields)
+    has_derived = _may_refer_to_fields(getattr(record, "__dict__", {}), fields)
     for name, value in fields.items():
-        if not (has_derived and _may_stay(getattr(record, name, None), value)):
+        if not (has_derived and _is_equal_copy(getattr(record, name, None), value)):
             object.__setattr__(record, name, value)
     return record
 
@@ -102,25 +102,25 @@ def derive_private(model: Any) -> None:
     """Let a pydantic model's hook set its private attributes, and nothing else."""
     fields = {**vars(model)}
     others = {name: getattr(model, name) for name in models.OTHER_CONTENTS}
-    contents, other_contents = Contents(fields), Contents(others)
+    backup, other_backup = FieldBackup(fields), FieldBackup(others)
     try:
         model.model_post_init(None)
     except Exception as error:  # a stored model must load even if its hook refuses it
         warn_underived(type(model), error)
 
     # Undo all else, except for copies of fields to which a private attribute may refer.
-    contents.restore(fields)
-    other_contents.restore(others)
-    if _may_refer(models.private_of(model), {}):
+    backup.restore(fields)
+    other_backup.restore(others)
+    if _may_refer_to_fields(models.private_of(model), {}):
         for name, value in vars(model).items():
-            if _may_stay(value, fields.get(name)):
+            if _is_equal_copy(value, fields.get(name)):
                 fields[name] = value
     for name, value in (("__dict__", fields), *others.items()):
         if getattr(model, name) is not value:
             object.__setattr__(model, name, value)
 
 
-def _may_refer(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
+def _may_refer_to_fields(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
     """Whether `attributes` has a mutable object besides the `fields`, which might refer to one."""
     if len(attributes) > len(fields):
         for name, item in attributes.items():
@@ -129,7 +129,7 @@ def _may_refer(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
     return False
 
 
-def _may_stay(assigned: Any, loaded: Any) -> bool:
+def _is_equal_copy(assigned: Any, loaded: Any) -> bool:
     """Whether the hook has only copied a field, as in `self.lines = list(self.lines)`.
 
     The copy must then stay in the record, because attributes that the hook has derived afterwards
@@ -142,12 +142,12 @@ def _may_stay(assigned: Any, loaded: Any) -> bool:
 
 def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
     """A struct with exactly these fields. It cannot be made without running its hook."""
-    contents = Contents(fields)
+    backup = FieldBackup(fields)
     try:
         struct = cls(**fields)
     except Exception as error:  # as for a date that must lie ahead
         struct = _refused_struct(cls, error)
-    contents.restore(fields)
+    backup.restore(fields)
     for name, value in fields.items():
         force_field(struct, name, value)
     return struct
@@ -165,7 +165,7 @@ def _refused_struct(cls: type, error: Exception) -> Any:
     raise error
 
 
-class Contents:
+class FieldBackup:
     """A backup of all containers and records in some fields, to undo a hook's edits in place."""
 
     def __init__(self, fields: dict[str, Any]) -> None:

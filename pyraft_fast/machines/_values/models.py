@@ -206,7 +206,7 @@ def validated(validator: Any, data: Any) -> Any:
     """The value that pydantic makes of a client's JSON. Raises msgspec's ValidationError."""
     import pydantic_core
 
-    return called(validator.validate_json, pydantic_core.to_json(data))
+    return run_validator(validator.validate_json, pydantic_core.to_json(data))
 
 
 def check(value: Any, fields: dict[str, Any]) -> None:
@@ -270,10 +270,10 @@ def has_own_hook(cls: Any) -> bool:
 def parsed(adapter: Any, value: Any) -> Any:
     """Validate a simple value, or its JSON data if a validator takes only those."""
     try:
-        return called(adapter.validate_python, value)
+        return run_validator(adapter.validate_python, value)
     except (TypeError, AttributeError):  # as from `BeforeValidator(datetime.fromisoformat)`
         data = adapter.dump_python(value, mode="json", round_trip=True, warnings=False)
-    result = called(adapter.validate_python, _with_secrets(data, value))
+    result = run_validator(adapter.validate_python, _with_secrets(data, value))
     is_unchanged = type(result) is type(value) and result == value
     return value if is_unchanged else result  # JSON lacks the name of a time zone
 
@@ -299,7 +299,7 @@ def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
     if is_root(type(value)):
         return {"root": written}
 
-    # `called` has raised `error` while it handled pydantic's, which lists the fields.
+    # `run_validator` has raised `error` while it handled pydantic's, which lists the fields.
     problems: Any = getattr(error.__context__, "errors", list)()
     names = {problem["loc"][0] for problem in problems if problem["loc"]} & written.keys()
     return {name: written[name] for name in names or written}
@@ -313,17 +313,17 @@ def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
 
     version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
     if version < BY_NAME_VERSION:
-        called(validate, _input(cls, _by_alias(cls, fields)))
+        run_validator(validate, _input(cls, _by_alias(cls, fields)))
         return
 
     try:
-        called(partial(validate, by_name=True, by_alias=False), _input(cls, fields))
+        run_validator(partial(validate, by_name=True, by_alias=False), _input(cls, fields))
     except Exception:
         # A model's `before` validator may look for the keys that its clients send.
         aliased = _by_alias(cls, fields)
         if aliased.keys() != fields.keys():
             with suppress(Exception):
-                called(partial(validate, by_name=True, by_alias=True), _input(cls, aliased))
+                run_validator(partial(validate, by_name=True, by_alias=True), _input(cls, aliased))
                 return
         raise
 
@@ -338,7 +338,7 @@ def _input(cls: Any, fields: dict[str, Any]) -> Any:
     return deepcopy(fields["root"] if is_root(cls) else fields)
 
 
-def called(validate: Any, data: Any) -> Any:
+def run_validator(validate: Any, data: Any) -> Any:
     """Call a validator, and raise its error as one line, in msgspec's ValidationError."""
     import pydantic_core
 

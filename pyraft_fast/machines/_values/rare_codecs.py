@@ -241,7 +241,7 @@ class Tagged(Choice):
         """
         has_other_class = type(back) is not type(value)
         is_unequal = back != value
-        if not (is_unequal or self.rival_classes):
+        if not (is_unequal or self.confusable_classes):
             return has_other_class, False, False, 0, False
 
         # `==` cannot choose between `list[Payment]` and `list[Refund]`. Named tuples of both
@@ -249,14 +249,14 @@ class Tagged(Choice):
         comparison = Comparison(value, back)
         loses_class = is_renamed = False
         for given, made in comparison.conversions:
-            loses_class |= given in self.rival_classes
-            if made in self.rival_classes and models.is_record(given):  # as in a migration
+            loses_class |= given in self.confusable_classes
+            if made in self.confusable_classes and models.is_record(given):  # as in a migration
                 is_renamed |= not notices.are_namesakes(given, made)
         changed = len(comparison.differences) if is_unequal else 0
         return has_other_class, loses_class, is_unequal, changed, is_renamed
 
     @cached_property
-    def rival_classes(self) -> set[type]:
+    def confusable_classes(self) -> set[type]:
         """The records and enums in the alternatives, if there are several to mix up.
 
         They are found on first use, since a record that contains this union gets its fields later.
@@ -320,7 +320,7 @@ class Tagged(Choice):
 
         if not purpose.is_text and type(data) in map(type, readings):
             return data  # a Python string stays one
-        return readings[0] if purpose.is_legacy else _fullest(readings, data)
+        return readings[0] if purpose.is_legacy else _least_lossy(readings, data)
 
 
 def _is_pair(data: Any) -> bool:
@@ -336,7 +336,7 @@ def _takes_none(codec: Codec) -> bool:
     return any(scalar.allows(kinds.NoneType, kinds.AnyType) for scalar in scalars)
 
 
-def _fullest(readings: list[Any], data: Any) -> Any:
+def _least_lossy(readings: list[Any], data: Any) -> Any:
     """Choose among the values that the alternatives have made of untagged data.
 
     The first one wins, unless it has lost something. Comparing it with the data cannot show that,

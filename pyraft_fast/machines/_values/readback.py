@@ -28,7 +28,7 @@ EARLIER_VALUES_MAX: Final = 1000  # comparisons for telling stale attributes fro
 PLAIN: Final = (list, dict, str, int)
 
 
-class Way(Enum):
+class Destination(Enum):
     """Where a value is going."""
 
     STATE = auto()
@@ -55,13 +55,19 @@ class ReadBack:
         return 0 if self.checks_all or self._count < FIRST_VALUES else SAMPLE_STRIDE - 1
 
     def check(
-        self, way: Way, value: Any, read: Callable[[Any], Any], encoded: Any, before: Any = None
+        self,
+        destination: Destination,
+        value: Any,
+        read: Callable[[Any], Any],
+        encoded: Any,
+        before: Any = None,
     ) -> None:
         """Compare a value with `read(encoded)`. `before` is the stored form that it came from."""
         try:
             back = read(encoded)
         except Exception as error:
-            if way is Way.STATE:  # the receiver of an argument or answer reports it at once
+            # The receiver of an argument or answer reports the error at once.
+            if destination is Destination.STATE:
                 self._place.warn_once(
                     "a stored value cannot be read back (%s): declare the type of each part",
                     type(error).__name__,
@@ -69,13 +75,13 @@ class ReadBack:
             return
 
         with suppress(Exception):  # a program's `__eq__` may raise
-            comparison = Comparison(value, back, counts_set=way is Way.ARGUMENT)
+            comparison = Comparison(value, back, counts_set=destination is Destination.ARGUMENT)
             derived = []
             for difference in comparison.differences:
                 if _is_derived(difference):
                     derived.append(difference)
-                elif not self._is_expected(way, difference):
-                    self._warn(way, difference)
+                elif not self._is_expected(destination, difference):
+                    self._warn(destination, difference)
 
             # A hook sets these attributes anew at each load, so a difference need not be a loss.
             # The earlier value is compared with itself only to collect its attributes as they were
@@ -83,12 +89,12 @@ class ReadBack:
             if derived:
                 earlier = None if before is None else Comparison(read(before), read(before))
                 for difference in _changed_by_program(derived, comparison, earlier):
-                    self._warn(way, difference)
+                    self._warn(destination, difference)
 
-    def _is_expected(self, way: Way, difference: Difference) -> bool:
+    def _is_expected(self, destination: Destination, difference: Difference) -> bool:
         """Whether a change of class in an argument or answer is intended, and needs no warning."""
         change, _, given, back = difference
-        if change is not Change.CLASS or way is Way.STATE:
+        if change is not Change.CLASS or destination is Destination.STATE:
             return False
 
         # A caller may pass a UUID, for example, as the text that a Redis client would send.
@@ -97,13 +103,15 @@ class ReadBack:
 
         # A method may return any mapping for a dict, and `return a, b` for a list.
         if type(back) is not list:
-            return way is Way.ANSWER and isinstance(given, Mapping)
-        return self._has_iterables or (way is Way.ANSWER and type(given) is tuple)
+            return destination is Destination.ANSWER and isinstance(given, Mapping)
+        return self._has_iterables or (destination is Destination.ANSWER and type(given) is tuple)
 
-    def _warn(self, way: Way, difference: Difference) -> None:
+    def _warn(self, destination: Destination, difference: Difference) -> None:
         change, owner, given, _ = difference
         if owner and change is Change.ATTRIBUTE and given is not ABSENT:
-            notices.warn_undeclared(*owner, "stored" if way is Way.STATE else "sent")
+            notices.warn_undeclared(
+                *owner, "stored" if destination is Destination.STATE else "sent"
+            )
         else:
             place = self._place if owner is None else notices.place_of(*owner)
             place.warn_once(*_message(difference))

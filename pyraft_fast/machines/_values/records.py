@@ -34,7 +34,7 @@ from pyraft_fast._native._records import new_object
 from pyraft_fast._runtime.signatures import signature_of
 from pyraft_fast.machines._values import models, notices
 from pyraft_fast.machines._values.hints import bind, underlying
-from pyraft_fast.machines._values.stored import Stored, among, split
+from pyraft_fast.machines._values.stored import Stored, split, split_metadata
 
 # For each annotation of a collection, the class as which its values come back.
 COLLECTIONS: Final = {
@@ -220,7 +220,9 @@ def hints_of(hint: Any) -> dict[str, Any]:
 def stated_names(cls: Any) -> dict[str, str]:
     """Map the name in each `Stored(name=...)` of a class to the attribute that it annotates."""
     if models.is_validated(cls):
-        hows = {name: among(info.metadata)[1] for name, info in models.fields_of(cls).items()}
+        hows = {
+            name: split_metadata(info.metadata)[1] for name, info in models.fields_of(cls).items()
+        }
     else:
         hows = {name: split(underlying(hint))[1] for name, hint in hints_of(cls).items()}
     return {how.name: name for name, how in hows.items() if how and how.name}
@@ -310,7 +312,7 @@ def own_attributes(value: Any) -> set[str]:
     return names
 
 
-def hides_fields(cls: Any) -> bool:
+def has_custom_output(cls: Any) -> bool:
     """Whether a class customizes its output, so that Redis clients must not get its raw fields."""
     is_private = any(field.name[0] == "_" for field in getattr(cls, "__attrs_attrs__", ()))
     config = getattr(cls, "__struct_config__", None)

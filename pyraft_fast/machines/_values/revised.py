@@ -170,7 +170,7 @@ class Revised(Custom):
         if self.records and purpose.takes_notes:
             # Values that lack a default are stored again, which moves this one to our own format.
             purpose.lacks_default = True
-        return models.called(drained, former.lift(self.for_pydantic(data), purpose))
+        return models.run_validator(drained, former.lift(self.for_pydantic(data), purpose))
 
     def for_pydantic(self, data: Any) -> Any:
         """Apply the renames and values of `Stored` to data in the former format, on a copy."""

@@ -1,7 +1,7 @@
 """`Stored`, which lets a class change while its stored data stay as they are.
 
 `Stored` is only a marker inside `Annotated`. The code that builds a field's codec takes it out with
-`split` or `among`, and applies it.
+`split` or `split_metadata`, and applies it.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ def split(hint: Any) -> tuple[Any, Stored | None]:
     if get_origin(hint) is not Annotated:
         return hint, None
     bare, *metadata = get_args(hint)
-    rest, stored = among(metadata)
+    rest, stored = split_metadata(metadata)
     if stored is None:
         return hint, None
     parts = bare, *rest
     return (Annotated[parts] if rest else bare), stored
 
 
-def among(metadata: list[Any]) -> tuple[list[Any], Stored | None]:
+def split_metadata(metadata: list[Any]) -> tuple[list[Any], Stored | None]:
     """Return the metadata of an annotation without any `Stored`, and those merged into one."""
     found = [one for one in metadata if isinstance(one, Stored)]
     name = next((one.name for one in found if one.name), None)

@@ -97,7 +97,7 @@ class Traits:
         # We cannot look inside a custom class, so its changes show only when it is encoded.
         # That holds even for one that has a hash, unless `immutable` lists it.
         self.is_opaque = any(part.is_mutable for part in self._custom)
-        self.has_changing_hashables = any(part.is_only_hashable for part in self._foreign)
+        self.has_changing_hashables = any(part.is_mutable_hashable for part in self._foreign)
 
         # Immutable classes besides the scalars: markers of absent fields, and those like `Path`.
         self.leaves = (
@@ -132,7 +132,7 @@ class Traits:
         self.differs_at_level_9 = (
             self.has_changing_hashables
             or self.has_unsortable_sets
-            or any(isinstance(part, Tagged) and part.rival_classes for part in self.parts)
+            or any(isinstance(part, Tagged) and part.confusable_classes for part in self.parts)
         )
 
     def _describe_arguments(self, codec: Codec, has_validators: bool) -> None:
@@ -149,7 +149,7 @@ class Traits:
 
     def _describe_answers(self) -> None:
         parts, records = self.parts, self.records
-        has_own_output = any(record.shows_itself or record.has_extras for record in records)
+        has_own_output = any(record.has_custom_output or record.has_extras for record in records)
 
         # Answers carry True as 1. With `may_show_bools` there may be some to convert. With
         # `hides_bools` the receiver cannot convert them back by the type, as for `bool | int`.

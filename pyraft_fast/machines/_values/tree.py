@@ -138,7 +138,7 @@ class TreeBuilder:
         self._open.append((resolved, links))
         try:
             if resolved.was_text:  # release 0.8 accepts any quoted name
-                codec = self._unless_refused(hint, partial(self._build, resolved.hint))
+                codec = self._or_foreign_on_any_error(hint, partial(self._build, resolved.hint))
             else:
                 codec = self._build(resolved.hint)
         finally:
@@ -240,7 +240,9 @@ class TreeBuilder:
         """The codec of a leaf, or of a type that release 0.8 took for one."""
         origin = get_origin(hint) or hint
         if origin in (*ITERABLES, OrderedDict, object):
-            return self._unless_refused(hint, partial(self._revised_container, hint, origin))
+            return self._or_foreign_on_any_error(
+                hint, partial(self._revised_container, hint, origin)
+            )
         return self._or_foreign(hint, partial(self._leaf, hint, origin))
 
     def _leaf(self, hint: Any, origin: Any) -> Codec:
@@ -275,7 +277,7 @@ class TreeBuilder:
         kind = Object if hint is object else Revised
         return kind(hint, self._place, own, former)
 
-    def _unless_refused(self, hint: Any, make: Callable[[], Codec]) -> Codec:
+    def _or_foreign_on_any_error(self, hint: Any, make: Callable[[], Codec]) -> Codec:
         """Like `_or_foreign`, for a type that release 0.8 left to pydantic as a whole.
 
         A program that ran on that release must still start, so every kind of refusal falls back.
@@ -317,7 +319,9 @@ class TreeBuilder:
         if not (self._is_argument and self._has_checks):
             return codec
         self.has_validators = True
-        return self._checked(codec, partial(models.called, models.adapter(hint).validate_python))
+        return self._checked(
+            codec, partial(models.run_validator, models.adapter(hint).validate_python)
+        )
 
     # Limits
 
@@ -340,7 +344,7 @@ class TreeBuilder:
         The metadata may also tell pydantic how to write a class that nobody knows. A field's
         `default` need not keep the limits.
         """
-        _, storage = stored.among([*metadata])
+        _, storage = stored.split_metadata([*metadata])
         if storage:  # fields and unions have taken their `Stored` out
             raise stored.misplaced()
 
@@ -446,7 +450,7 @@ class TreeBuilder:
         codec.is_foreign = is_model
         codec.has_extras = is_model and not models.has_only_fields(cls)
         codec.post_init = records.post_init_of(cls)
-        codec.shows_itself = records.hides_fields(cls)
+        codec.has_custom_output = records.has_custom_output(cls)
         return codec
 
     def _plain_field(self, hint: Any) -> tuple[Codec, stored.Stored | None]:
@@ -456,7 +460,7 @@ class TreeBuilder:
 
     def _pydantic_field(self, cls: Any, name: str, info: Any) -> tuple[Codec, stored.Stored | None]:
         """Like `_plain_field`, for a `FieldInfo`, in which pydantic has split the `Annotated`."""
-        metadata, storage = stored.among(info.metadata)
+        metadata, storage = stored.split_metadata(info.metadata)
         limits = () if constraints.is_converted(cls, name, info) else metadata
         return self._annotated(info.annotation, metadata, limits, info.default), storage
 

@@ -88,8 +88,8 @@ class UnknownFields:
         # The index for rule 3, with None where equal originals disagree. Filling it means encoding
         # them all, so they wait in the two lists until a new record needs it.
         self._by_contents: dict[tuple[type, bytes], Fields | None] = {}
-        self._unlisted: list[Original] = []
-        self._unlisted_items: list[Item] = []
+        self._unindexed: list[Original] = []
+        self._unindexed_items: list[Item] = []
 
         # The item that is being encoded, and the one whose key it takes.
         self._place: Place | None = None
@@ -102,7 +102,7 @@ class UnknownFields:
         """Decode an item, and remember its records. Raises ValidationError."""
         item = Item(form, stored, form.fetch(stored, self._encoding))
         self.items[place] = item
-        self._unlisted_items.append(item)
+        self._unindexed_items.append(item)
         return item.value
 
     def note(self, form: ValueType, data: Any, value: Any) -> None:
@@ -121,7 +121,7 @@ class UnknownFields:
     def lifted(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
         """Remember a decoded record. Holding on to it keeps its id from being reused."""
         original = self._originals[id(record)] = codec, record, unknown
-        self._unlisted.append(original)
+        self._unindexed.append(original)
         if unknown:
             self._names.setdefault(codec.cls, set()).update(unknown)
 
@@ -196,21 +196,21 @@ class UnknownFields:
 
     def _of_equal(self, codec: RecordCodec, record: Any) -> Fields:
         """Apply rule 3: return the unknown fields on which all equal originals agree."""
-        if self._unlisted:
-            self._list_originals()
+        if self._unindexed:
+            self._index_originals()
         return self._by_contents.get(self._contents(codec, record)) or {}
 
-    def _list_originals(self) -> None:
+    def _index_originals(self) -> None:
         """Index each original as it was fetched and as it is now; either may have been copied."""
         as_fetched = UnknownFields()
-        for form, stored, _ in self._unlisted_items:
+        for form, stored, _ in self._unindexed_items:
             form.fetch(stored, as_fetched._encoding)
-        for original in (*self._unlisted, *as_fetched._unlisted):
+        for original in (*self._unindexed, *as_fetched._unindexed):
             with suppress(*NOT_STORABLE):
-                self._list(*original)
-        self._unlisted, self._unlisted_items = [], []
+                self._index(*original)
+        self._unindexed, self._unindexed_items = [], []
 
-    def _list(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
+    def _index(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
         contents = self._contents(codec, record)
         rival = self._by_contents.setdefault(contents, unknown)
         if encode(rival) != encode(unknown):  # as bytes, since NaN equals nothing

@@ -29,7 +29,7 @@ from pyraft_fast._native._keyspace import storable
 from pyraft_fast._native._msgpack import new_reader, new_writer
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._values import leaves, notices, plain, tree
-from pyraft_fast.machines._values.codecs import escape_null, mistakes_none, unescape_null
+from pyraft_fast.machines._values.codecs import escape_null, needs_null_escape, unescape_null
 from pyraft_fast.machines._values.hints import Scope
 from pyraft_fast.machines._values.iterators import drained
 from pyraft_fast.machines._values.members import Members
@@ -54,7 +54,7 @@ from pyraft_fast.machines._values.purpose import (
     TEXT,
     Purpose,
 )
-from pyraft_fast.machines._values.readback import ReadBack, Way
+from pyraft_fast.machines._values.readback import Destination, ReadBack
 from pyraft_fast.machines._values.revised import EXACT
 from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.protocol._answers import PackedAnswer
@@ -125,7 +125,7 @@ class ValueType:
         self.is_fixed: bool = self.is_frozen and not may_change  # no write can change it
         self._has_zones = traits.has_zones
         self._has_two_forms = traits.has_two_forms
-        self.escapes_null = mistakes_none(self.codec)
+        self.escapes_null = needs_null_escape(self.codec)
         self.has_enums, self.has_fallbacks = bool(traits.enums), traits.has_fallbacks
         self.has_iterables = traits.has_iterables
         self.has_open_models = traits.has_open_models
@@ -141,10 +141,17 @@ class ValueType:
         self.unchecked = self.readback.next_gap()
         return True
 
-    def _read_back(self, way: Way, value: Any, encoded: Any, before: Any = None) -> None:
+    def _read_back(
+        self, destination: Destination, value: Any, encoded: Any, before: Any = None
+    ) -> None:
         """Decode a value as its receiver will, and warn if it has changed."""
-        read = {Way.STATE: "fetch", Way.ARGUMENT: "_arrived", Way.ANSWER: "take"}[way]
-        self.readback.check(way, value, getattr(self, read), encoded, before)  # `fetch` is cpdef
+        read = {
+            Destination.STATE: "fetch",
+            Destination.ARGUMENT: "_arrived",
+            Destination.ANSWER: "take",
+        }[destination]
+        # The method is looked up by name, because `fetch` is a C method when this is compiled.
+        self.readback.check(destination, value, getattr(self, read), encoded, before)
 
     def _arrived(self, data: Any) -> Any:
         """Return the value that a node will make of an argument's data."""
@@ -242,7 +249,7 @@ class ValueType:
             value = drained(value)
         data = plain.plain(self.root.lower(value, CALL if has_zones else CALL_WITH_OFFSETS))
         if has_zones and self._is_sampled():
-            self._read_back(Way.ARGUMENT, value, data)
+            self._read_back(Destination.ARGUMENT, value, data)
         return data
 
     # Answers
@@ -268,7 +275,7 @@ class ValueType:
             data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
 
         if is_typed and self._is_sampled():
-            self._read_back(Way.ANSWER, value, data)
+            self._read_back(Destination.ANSWER, value, data)
         return as_data(data) if type(data) is dict else data
 
     def pack_reply(self, value: Any) -> PackedAnswer | None:
@@ -285,7 +292,7 @@ class ValueType:
             return None
         packed = PackedAnswer(out.finish())
         if self._is_sampled():
-            self._read_back(Way.ANSWER, value, packed)
+            self._read_back(Destination.ANSWER, value, packed)
         return packed
 
     def encode_reply(self, value: Any) -> Encoded | None:
@@ -300,7 +307,7 @@ class ValueType:
         except (TypeError, ValueError, OverflowError):  # such as a number past 64 bits
             return None
         if self._is_sampled():
-            self._read_back(Way.ANSWER, value, encoded)
+            self._read_back(Destination.ANSWER, value, encoded)
         return encoded
 
     def shown(self, value: Any, purpose: Purpose = SHOW) -> Any:
@@ -322,7 +329,7 @@ class ValueType:
         except msgspec.ValidationError:
             return data  # `take` will raise the same error, in the caller
         if self._is_sampled():
-            self._read_back(Way.ANSWER, value, answer)
+            self._read_back(Destination.ANSWER, value, answer)
         return answer
 
     def take(self, answer: Any) -> Any:
@@ -416,7 +423,7 @@ class ValueType:
                     value = leaves.STANDARD_COPIES[self.kind](value)
             given, value = value, msgspec.convert(value, self.kind)
             if self._is_sampled():
-                self._read_back(Way.STATE, given, value)
+                self._read_back(Destination.STATE, given, value)
 
         if not storable(value):
             raise TypeError("neither a number past 64 bits nor half a character can be stored")
@@ -432,7 +439,7 @@ class ValueType:
             value = drained(value)
         stored = self._with_parts(value, before, strictly, leniently)
         if self._is_sampled():
-            self._read_back(Way.STATE, value, stored, before)
+            self._read_back(Destination.STATE, value, stored, before)
         return stored
 
     def _with_parts(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
@@ -541,7 +548,7 @@ class ValueType:
 
         Raises TypeError if a dict would lose a key.
         """
-        return encode(_changes_to(decode(before), decode(read), decode(stored)))
+        return encode(_merge_changes(decode(before), decode(read), decode(stored)))
 
     def can_fetch(self, stored: Any) -> bool:
         """Whether stored data can be read. A wrong default, as in `phone: str = None`, cannot."""
@@ -560,7 +567,7 @@ def _may_name_zone(encoded: bytes) -> bool:
     return encoded.find(b"]") >= 0 and (encoded.find(b" 0]") >= 0 or encoded.find(b" 1]") >= 0)
 
 
-def _changes_to(old: Any, read: Any, new: Any) -> Any:
+def _merge_changes(old: Any, read: Any, new: Any) -> Any:
     """Apply the differences between `read` and `new` to `old`. A list counts as a whole."""
     if new == read:
         return old
@@ -570,7 +577,7 @@ def _changes_to(old: Any, read: Any, new: Any) -> Any:
         key = min(unread, key=str)
         raise TypeError(f"it would lose the key {key!r:.100}, which only another release knows")
     both = old.keys() & read.keys() & new.keys()
-    return new | {key: _changes_to(old[key], read[key], new[key]) for key in both}
+    return new | {key: _merge_changes(old[key], read[key], new[key]) for key in both}
 
 
 def _check_depth(stored: bytes) -> None:

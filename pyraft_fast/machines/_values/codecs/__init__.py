@@ -43,7 +43,7 @@ from pyraft_fast.machines._values.codecs.containers import (
     MapCodec,
     TupleCodec,
     escape_null,
-    mistakes_none,
+    needs_null_escape,
     unescape_null,
 )
 from pyraft_fast.machines._values.codecs.record import GIVEN, TAG, RecordCodec
@@ -78,6 +78,6 @@ __all__ = [
     "Scalar",
     "TupleCodec",
     "escape_null",
-    "mistakes_none",
+    "needs_null_escape",
     "unescape_null",
 ]

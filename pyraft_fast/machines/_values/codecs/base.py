@@ -25,10 +25,10 @@ from pyraft_fast.machines._values.purpose import (
 
 SEQUENCES: Final = (list, tuple, set, frozenset)
 # The classes that may stand for a list. They include the views of a machine's dict.
-LISTED: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
+LIST_LIKE: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
 
 
-def inside(error: Exception, step: str) -> ValidationError:
+def prefix_path(error: Exception, step: str) -> ValidationError:
     """Return the error with `step` at the start of its path, in msgspec's notation.
 
     Each codec adds its step as an error passes through it, so `$.count` grows to `$[2].count` and

@@ -21,7 +21,7 @@ from msgspec import ValidationError
 from pyraft_fast._native._msgpack import Reader, Writer
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.codecs.base import (
-    LISTED,
+    LIST_LIKE,
     Codec,
 )
 from pyraft_fast.machines._values.codecs.containers import (
@@ -169,7 +169,7 @@ class Choice(Codec):
         """The alternative that a value or its data belong to. Raises ValidationError."""
         if data is None or type(data) is str or type(data) is int:
             alike = self._scalars
-        elif type(data) is list or isinstance(data, (*LISTED, deque)):
+        elif type(data) is list or isinstance(data, (*LIST_LIKE, deque)):
             alike = self._arrays
         else:
             is_map = type(data) is dict or isinstance(data, abc.Mapping)

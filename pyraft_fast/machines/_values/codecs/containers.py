@@ -16,10 +16,10 @@ from msgspec import inspect as kinds
 
 from pyraft_fast._native._msgpack import Reader, Writer
 from pyraft_fast.machines._values.codecs.base import (
-    LISTED,
+    LIST_LIKE,
     SEQUENCES,
     Codec,
-    inside,
+    prefix_path,
     shaped_like,
     unexpected,
 )
@@ -64,14 +64,14 @@ class ItemsCodec(Codec):
         return data
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        if type(value) is not list and not isinstance(value, (*LISTED, deque)):
+        if type(value) is not list and not isinstance(value, (*LIST_LIKE, deque)):
             return self.lower_other(value, purpose)
         items: list[Any] = []
         try:
             for item in value:
                 items.append(self._item.lower(item, purpose))
         except ValidationError as error:
-            raise inside(error, f"[{len(items)}]") from None
+            raise prefix_path(error, f"[{len(items)}]") from None
         return shaped_like(value, items)
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
@@ -85,7 +85,7 @@ class ItemsCodec(Codec):
             for at in range(len(value)):
                 self._item.write(value[at], out, purpose)
         except ValidationError as error:
-            raise inside(error, f"[{at}]") from None
+            raise prefix_path(error, f"[{at}]") from None
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
         count = source.begin_array() if self._is_sequence else -1
@@ -97,7 +97,7 @@ class ItemsCodec(Codec):
             while len(items) < count:
                 items.append(self._item.read(source, purpose))
         except ValidationError as error:
-            raise inside(error, f"[{len(items)}]") from None
+            raise prefix_path(error, f"[{len(items)}]") from None
         return items if self.cls is list else tuple(items)
 
     def fits(self, value: Any) -> bool:
@@ -117,7 +117,7 @@ class ItemsCodec(Codec):
             for item in data:
                 items.append(self._item.lift(item, purpose))
         except ValidationError as error:
-            raise inside(error, f"[{len(items)}]") from None
+            raise prefix_path(error, f"[{len(items)}]") from None
 
         if self.cls is list:
             return items
@@ -172,7 +172,7 @@ class TupleCodec(Codec):
             for at, codec in enumerate(self._items):
                 codec.write(value[at], out, purpose)
         except ValidationError as error:
-            raise inside(error, f"[{at}]") from None
+            raise prefix_path(error, f"[{at}]") from None
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
         start = source.position
@@ -184,7 +184,7 @@ class TupleCodec(Codec):
             for codec in self._items:
                 items.append(codec.read(source, purpose))
         except ValidationError as error:
-            raise inside(error, f"[{len(items)}]") from None
+            raise prefix_path(error, f"[{len(items)}]") from None
         return tuple(items)
 
     def fits(self, value: Any) -> bool:
@@ -203,7 +203,7 @@ class TupleCodec(Codec):
                 part = parts[len(items)]
                 items.append(codec.lower(part, purpose) if lowers else codec.lift(part, purpose))
         except ValidationError as error:
-            raise inside(error, f"[{len(items)}]") from None
+            raise prefix_path(error, f"[{len(items)}]") from None
         return tuple(items)
 
 
@@ -219,7 +219,7 @@ class MapCodec(Codec):
         self.key, self.item, self._key, self._item = key.bare, item.bare, key, item
         self.is_mutable = True
         self._has_parts = not isinstance(self.key, Scalar)
-        self._escapes_null = mistakes_none(self.key)
+        self._escapes_null = needs_null_escape(self.key)
 
         # Plain `str` and `int` keys are their own data, so no two of them can become one. Only they
         # take the fast paths.
@@ -240,7 +240,7 @@ class MapCodec(Codec):
                 data[self._lower_key(key, purpose)] = self._item.lower(item, purpose)
                 may_merge = may_merge or (purpose.is_strict and not self._key.fits(key))
         except ValidationError as error:
-            raise inside(error, "[...]") from None
+            raise prefix_path(error, "[...]") from None
         if may_merge:
             self.check_keys(value, purpose)
         return data
@@ -256,7 +256,7 @@ class MapCodec(Codec):
                 out.put(key)
                 self._item.write(item, out, purpose)
         except ValidationError as error:
-            raise inside(error, "[...]") from None
+            raise prefix_path(error, "[...]") from None
 
     def _has_regular_keys(self, entries: dict[Any, Any]) -> bool:
         for key in entries:
@@ -274,7 +274,7 @@ class MapCodec(Codec):
                 key = self._key.read(source, purpose)
                 items[key] = self._item.read(source, purpose)
         except ValidationError as error:
-            raise inside(error, "[...]") from None
+            raise prefix_path(error, "[...]") from None
         return items
 
     def check_keys(self, value: Any, purpose: Purpose) -> None:
@@ -324,7 +324,7 @@ class MapCodec(Codec):
             for key, item in data.items():
                 items[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
         except ValidationError as error:
-            raise inside(error, "[...]") from None
+            raise prefix_path(error, "[...]") from None
         if self._has_parts and len(items) < len(data) and purpose.is_stored:
             raise ValidationError(f"keys of a dict {MERGED}")
         return items
@@ -339,7 +339,7 @@ class MapCodec(Codec):
         return self._key.lift(key, purpose)
 
 
-def mistakes_none(codec: Codec) -> bool:
+def needs_null_escape(codec: Codec) -> bool:
     """Whether a type has None and texts, so that the name "null" could stand for either."""
     is_optional = isinstance(codec, Scalar) and codec.allows(kinds.NoneType)
     return is_optional and codec.bare.allows(kinds.StrType, kinds.CustomType)

@@ -19,7 +19,7 @@ cdef class Slot:
 cdef class RecordCodec(Codec):
     cdef readonly object cls, fields
     cdef public dict tag
-    cdef public bint is_array, is_recursive, shows_itself, has_extras, may_omit
+    cdef public bint is_array, is_recursive, has_custom_output, has_extras, may_omit
     cdef public object post_init
     cdef object _rebuild, _class
     cdef bint _is_model, _is_renamed, _takes_init_vars

@@ -32,7 +32,7 @@ from pyraft_fast.machines._values import models, notices, records
 from pyraft_fast.machines._values.codecs.base import (
     SEQUENCES,
     Codec,
-    inside,
+    prefix_path,
     unexpected,
 )
 from pyraft_fast.machines._values.plain import (
@@ -76,10 +76,10 @@ class RecordCodec(Codec):
         self._forbids_unknown = bool(config and config.forbid_unknown_fields)
 
         # `TreeBuilder` sets the tag of a struct, these four flags, and the hook `post_init`. With
-        # `shows_itself`, the class decides which fields Redis clients see. With `has_extras`, a
-        # model needs more than its fields to be complete, such as private attributes.
+        # `has_custom_output`, the class decides which fields Redis clients see. With `has_extras`,
+        # a model needs more than its fields to be complete, such as private attributes.
         self.tag: dict[str, Any] = {}
-        self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
+        self.is_array = self.is_recursive = self.has_custom_output = self.has_extras = False
         self.may_omit = False  # whether a subclass needs `omit` to be called
 
         self._takes_init_vars = records.takes_init_vars(cls)
@@ -120,7 +120,7 @@ class RecordCodec(Codec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         # Compiled calls have no recursion limit. `descend` supplies one, so that a value that
         # contains itself raises an error and does not overflow the stack.
-        if type(value) is not self._class or (purpose.is_shown and self.shows_itself):
+        if type(value) is not self._class or (purpose.is_shown and self.has_custom_output):
             return descend(getattr(self, "lower_other"), value, purpose)  # noqa: B009 - it is cpdef
         if self.is_recursive:
             return descend(self.lower_fields, value, purpose)
@@ -216,7 +216,7 @@ class RecordCodec(Codec):
             try:
                 entries |= {name: slot.codec.lower(entries[name], purpose) for name in names}
             except ValidationError as error:
-                raise inside(error, f".{slot.shown_name}") from None
+                raise prefix_path(error, f".{slot.shown_name}") from None
 
         if unused and lacking and not self.has_extras:
             raise TypeError(
@@ -246,7 +246,7 @@ class RecordCodec(Codec):
             try:
                 data[name] = slot.codec.lower(items[at], purpose)
             except ValidationError as error:
-                raise inside(error, f".{slot.shown_name}") from None
+                raise prefix_path(error, f".{slot.shown_name}") from None
 
         if purpose.is_strict or purpose.is_call:
             self._check_whole(value, purpose)
@@ -279,7 +279,7 @@ class RecordCodec(Codec):
                 out.put_encoded(slot.encoded_name)
                 slot.codec.write(items[at], out, purpose)
         except ValidationError as error:
-            raise inside(error, f".{self._slots[at].shown_name}") from None
+            raise prefix_path(error, f".{self._slots[at].shown_name}") from None
 
         if purpose.is_strict or purpose.is_call:
             self._check_whole(value, purpose)
@@ -325,7 +325,7 @@ class RecordCodec(Codec):
                     return None
                 fields[slot.name] = slot.codec.read(source, purpose)
         except ValidationError as error:
-            raise inside(error, f".{slot.stored_name}") from None
+            raise prefix_path(error, f".{slot.stored_name}") from None
 
         record = fields if self._rebuild is None else self._rebuild(fields)
         return self.lift_extras(record, {}) if self.has_extras else record
@@ -474,12 +474,12 @@ class RecordCodec(Codec):
         known = len(self.tag)
         for at, slot in enumerate(self._slots):
             if items[at] is UNSET:
-                _fill(fields, slot.field, purpose)
+                _fill_default(fields, slot.field, purpose)
                 continue
             try:
                 value = slot.codec.lift(items[at], purpose)
             except ValidationError as error:
-                raise inside(error, f".{slot.stored_name}") from None
+                raise prefix_path(error, f".{slot.stored_name}") from None
             if value is not items[at] or fields is not entries:
                 fields[slot.name] = value
             known += 1
@@ -506,7 +506,7 @@ def _is_required(field: records.RecordField, purpose: Purpose) -> bool:
     return field.is_required or (purpose.is_legacy and field.was_required)
 
 
-def _fill(fields: dict[str, Any], field: records.RecordField, purpose: Purpose) -> None:
+def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: Purpose) -> None:
     """Give a field that the data lack its default. Raises ValidationError if it has none."""
     if purpose.takes_notes:
         purpose.lacks_default |= field.has_default

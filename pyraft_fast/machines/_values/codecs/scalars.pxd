@@ -14,7 +14,7 @@ cdef class Scalar(Codec):
     cdef readonly object hint, infos
     cdef readonly bint hides_bools
     cdef dict _members
-    cdef tuple _classes, _unspelled
+    cdef tuple _classes, _unchanged_classes
     cdef set _readable_zones
     cdef bint _has_datetime, _has_decimal
     cdef object _first, _verbatim, _decode, _decode_strictly

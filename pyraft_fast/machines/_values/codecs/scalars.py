@@ -22,7 +22,7 @@ from msgspec import inspect as kinds
 from pyraft_fast._native._msgpack import Reader, Writer, is_decimal
 from pyraft_fast.machines._values import leaves, models
 from pyraft_fast.machines._values.codecs.base import (
-    LISTED,
+    LIST_LIKE,
     Codec,
     shaped_like,
 )
@@ -99,7 +99,7 @@ class Scalar(Codec):
                 classes.add(CLASSES[type(part)])
 
         self._classes = tuple(classes)
-        self._unspelled = tuple([kind for kind in classes if not issubclass(kind, SPELLED)])
+        self._unchanged_classes = tuple([kind for kind in classes if not issubclass(kind, SPELLED)])
         self._has_datetime = datetime in classes
         self._has_decimal = Decimal in classes
         self._readable_zones: set[ZoneInfo] = set()
@@ -132,7 +132,7 @@ class Scalar(Codec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         kind = type(value)
-        if kind is self._first or _is_among(kind, self._unspelled):
+        if kind is self._first or _is_among(kind, self._unchanged_classes):
             return value
         if not _is_among(kind, self._classes):
             return self._lower_undeclared(value, purpose)
@@ -293,7 +293,7 @@ class Anything(Scalar):
             return value
         if not (kind is dict or kind is list or kind is float or purpose.is_legacy):
             value = leaves.standard(value)
-        if isinstance(value, LISTED) or isinstance(value, abc.Mapping):  # noqa: SIM101
+        if isinstance(value, LIST_LIKE) or isinstance(value, abc.Mapping):  # noqa: SIM101
             return descend(self.lower_parts, value, purpose)
         if kind in BUFFERS:
             return bytes(value)
@@ -305,7 +305,7 @@ class Anything(Scalar):
 
     def lower_parts(self, value: Any, purpose: Purpose) -> Any:
         """Lower the parts of a container."""
-        if isinstance(value, LISTED):
+        if isinstance(value, LIST_LIKE):
             return shaped_like(value, [self.lower_part(item, purpose) for item in value])
         data = {}
         for key, item in value.items():
