@@ -1,1 +1,52 @@
-"""A machine's fields and dicts, and the transaction through which a command sees them."""
+"""Makes a machine's stored state look like Python attributes, and each command a transaction.
+
+A program writes `self.orders[7].state = "shipped"`. The node holds that order as bytes, which must
+not change if the command raises later. So a command works on decoded copies. When it returns, we
+encode them again, and keep those whose bytes differ.
+
+How the state is stored
+-----------------------
+A *store* is a keyspace like a Redis database, and its *title* identifies it. Each dict of a
+machine, or *table*, has its own store. All other fields share one.
+
+    class Shop(Machine):             title            an item's name    its stored value
+        revenue: int                 "shop"           "revenue"         950
+        orders: dict[int, Order]     "shop.orders"    "7"               msgpack bytes
+
+So a *key* is the program's object, and a *name* is the string under which its item is stored. A
+`form` is a `ValueType`: its `fetch` decodes a stored value, and its `keep` encodes one. An item is
+*due* if its deadline has passed. Commands do not see it, but it stays until a log entry removes it.
+
+Three layers
+------------
+A write normally runs on one node, in the leader's *write pipeline*. Its changes are *captured* for
+the log, and all nodes store them once they are committed. Until then they are *in flight*. The next
+write does not wait for that, so it looks for an item in three places:
+
+    1. its own changes          `transaction`, with `key_order` for loops and `len`
+    2. the changes in flight    `overlay`, which `in_flight` keeps up to date
+    3. the store
+
+A read must never see the second layer, which may yet be lost. Two kinds of writes have none either:
+those that a plain handler calls, and those in old logs. Every node runs them, and stores their
+changes directly. To get the same result on nodes of different releases, they follow the `rules` of
+the *level*, a number on which the cluster agrees through the log.
+
+`tables` and `containers` are the objects that a command finds in `self`. `assignments`,
+`attributes` and `expiry` decide what its assignments mean. `views` is the base of indexes, which
+must not be confused with a `StoreView`, a command's access to one store.
+
+Data from other releases of the program
+---------------------------------------
+- A record may have *unknown fields*, which this class does not declare. A write must keep them.
+- It may lack a new field with a *generated default*, such as `uuid4`. Each decoding would invent
+  another value, so only a command that stores that value may see it. Others get TryAgain.
+
+Threads
+-------
+One command runs at a time, usually in the serving thread. A *direct read* runs in its caller's
+thread, under `ReadQueue.lock` and `node.data_lock`. So the serving thread must hold one of them
+whenever it runs a command or changes what a command looks at. A direct read must change nothing
+that other commands depend on, because a signal handler may interrupt it anywhere. It raises
+NeedsServingThread instead. A time limit may likewise interrupt a write at any line.
+"""

@@ -49,7 +49,7 @@ class AssignedDict:
 
     def expire(self, key: Any, seconds: float | None) -> None:
         """Like `Table.expire`."""
-        self.seconds_left(key)
+        self.seconds_left(key)  # raises KeyError for a missing key
         self.ttls[key] = seconds
 
     def seconds_left(self, key: Any) -> float | None:
@@ -60,6 +60,8 @@ class AssignedDict:
 
 
 def _forward(name: str) -> Callable[..., Any]:
+    """Return a method that passes the operator `name` on to the wrapped dict."""
+
     def method(self: AssignedDict, *args: Any) -> Any:
         found = getattr(self.plain, name, lambda *_: NotImplemented)(*map(_unwrapped, args))
         return self if found is self.plain else found
@@ -117,10 +119,13 @@ class Assignments:
         return table if place is None else place[1][place[2]]
 
     def settle(self) -> None:
-        """Replace the items of the tables. Call it when all other values are encoded.
+        """Turn the assignments into changes of their tables. Raises CommandError.
 
-        After `self.months["may"] = self.pending`, that item still needs the table's old contents.
+        Call it when all other values are encoded. After `self.months["may"] = self.pending`, that
+        item still needs the table's old contents.
         """
+        # Encode all new contents before any table is cleared, since
+        # `self.a, self.b = self.b, self.a` fills each from the other.
         contents, owners = [], dict[int, StoredDict]()
         for table, attributes, name in self._places.values():
             value = attributes[name]
@@ -134,6 +139,7 @@ class Assignments:
             if value is not table:
                 contents.append((table, _encode(table, value)))
                 _note_lost_expiries(table, value)
+
         self.undo()
         for table, rows in contents:
             table.clear()
@@ -146,9 +152,9 @@ class Assignments:
                     table.expire(table.key_of(name), seconds)
 
     def checkpoint(self, keep: Callable[[Any], None]) -> Callable[[], None]:
-        """Return a function that brings back today's assignments after `undo`.
+        """For a savepoint: return a function that brings the present assignments back after `undo`.
 
-        `keep` is called with each assigned dict, to restore its contents.
+        `keep` is called with each assigned dict, so that the savepoint can restore its contents.
         """
         places = {title: (*place, place[1][place[2]]) for title, place in self._places.items()}
         for *_, value in places.values():
@@ -177,7 +183,11 @@ def assign_table(machine: Any, name: str, value: Any) -> None:
 
 
 def _adopt(table: StoredDict, value: Any) -> Any:
-    """An attribute's value once `value` is assigned to it. It keeps the declared kind of dict."""
+    """Return the object that a table's attribute names once `value` is assigned to it.
+
+    It has the declared kind of dict: a Counter field is still a Counter after `self.votes = {}`. A
+    value of that kind is not copied, so the command's other references to it stay valid.
+    """
     if isinstance(value, StoredDict | AssignedDict):
         source = value if isinstance(value, StoredDict) else value.table
         if _kind(source) is _kind(table):
@@ -206,6 +216,7 @@ def _note_lost_expiries(table: StoredDict, value: StoredDict | AssignedDict) -> 
 
 
 def _encode(table: StoredDict, value: Any) -> list[tuple[str, Any, float | None]]:
+    """Return the name, stored value and remaining seconds of each item of an assigned dict."""
     names = map(table.name_of, value)
     return [
         (name, table.kept(table.form, name, item), value.seconds_left(key))

@@ -1,8 +1,14 @@
 """Keeps commands from holding state in a machine's ordinary attributes, which are not replicated.
 
+A write runs on one node. If `self.issued += 1` changed only that node's Python object, the count
+would be lost with the next leader. So there are three rules:
+
 - A class attribute without an annotation, like `issued = 0`, is a field if its value is immutable
   and can be stored. A stored value always wins over the one in the class.
-- Any other attribute that a command sets lasts for that command, as do the caches of its methods.
+- A write may set no other public attribute. A private one, or one that a read sets, lasts only for
+  that command, as do the caches of the machine's methods.
+- `Shop.orders = {}` and `vars(self).update(...)` bypass our descriptors. We notice that after the
+  command, and put the fields back.
 """
 
 from __future__ import annotations
@@ -42,7 +48,7 @@ class ImplicitField:
         return self.default if value is GONE else value
 
     def fits(self, value: Any) -> bool:
-        """Whether a value would come back as it is."""
+        """Whether a value has the field's type. An int also fits a float."""
         if self.default is None:
             return type(value) in PLAIN_TYPES
         return type(value) is self.form.kind or (type(value), self.form.kind) == (int, float)
@@ -86,6 +92,7 @@ def assign_attribute(machine: Any, name: str, value: Any) -> None:
     if transaction is None or not transaction.is_open or hasattr(declared, "__set__"):
         object.__setattr__(machine, name, value)
         return
+
     is_write = transaction.is_write and not isinstance(declared, functools.cached_property)
     is_field = isinstance(declared, ImplicitField) and name not in own and declared.fits(value)
     if is_write and is_field:
@@ -106,6 +113,7 @@ def assign_for_command(machine: Any, name: str, value: Any, resets: dict[Any, An
 
 
 def _not_replicated(machine: Any, name: str, value: Any, joint: str) -> str:
+    """Return the error or warning. `joint` stands between the problem and the advice."""
     sets = f"{machine._work.command} sets {type(machine).__name__}.{name}"
     if name in machine._shape.indexes:
         return f"{sets}, which is an index and follows its table: change the table instead"
@@ -128,6 +136,7 @@ def reset_caches(machine: Any) -> None:
             function = getattr(value, "fget", None) or getattr(value, "method", None) or value
             if isinstance(value, functools.cached_property):
                 resets[id(machine), name] = functools.partial(own.pop, name, None)
+            # A cache may sit beneath any number of other decorators.
             while isinstance(function, FunctionType | functools._lru_cache_wrapper):
                 if isinstance(function, functools._lru_cache_wrapper):
                     resets[function] = function.cache_clear
@@ -135,7 +144,11 @@ def reset_caches(machine: Any) -> None:
 
 
 def bindings_of(machine: Any) -> list[tuple[Any, Any, str, Any]]:
-    """Each field's owner, namespace, name and object there, for the instance and for its class."""
+    """Record the object to which each field's name is bound, for `refuse_rebound`.
+
+    A binding is (owner, its namespace, name, object). The owner is the machine or its class, and
+    the object is MISSING where that owner must not have the name.
+    """
     kind = type(machine)
     names = [name for name, value in vars(kind).items() if type(value) is Field]
     names += [name for name, value in vars(machine).items() if isinstance(value, StoredDict)]
@@ -145,9 +158,10 @@ def bindings_of(machine: Any) -> list[tuple[Any, Any, str, Any]]:
 
 
 def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> None:
-    """Put the fields back, or later writes would change objects that are not stored.
+    """Restore the `bindings_of` a machine, and raise CommandError if any had changed.
 
-    An attribute without an annotation only gets a warning, since it may be a local counter.
+    Otherwise later writes would change objects that are not stored. An attribute without an
+    annotation may be meant as a local counter, so it gets one warning and leaves `bindings`.
     """
     rebound = ""
     for at, (owner, space, name, value) in reversed([*enumerate(bindings)]):
@@ -163,6 +177,7 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
                 name,
             )
             continue
+
         rebound = name
         if not isinstance(owner, type):
             _restore(space, name, value)
@@ -170,6 +185,7 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
             delattr(owner, name)
         else:
             setattr(owner, name, value)
+
     if rebound:
         raise CommandError(
             f"{command} was undone, because {rebound} was set through the class or `__dict__`, "

@@ -1,4 +1,8 @@
-"""A machine's `defaultdict`, `Counter` and `Leases` fields. They store each item by itself."""
+"""A machine's `defaultdict`, `Counter` and `Leases` fields.
+
+Each is a `StoredDict` with the methods of the declared class. So `self.votes["a"] += 1` stores one
+item, and not the whole Counter.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,8 @@ class CounterTable(StoredDict):
 
     def _add(self, key: Any, count: int) -> None:
         self[key] += count
-        if self.unstated:  # counting keeps the expiry, and the program has assigned nothing
+        # `+=` keeps the expiry. This assignment is ours, so the program must get no warning for it.
+        if self.unstated:
             self.unstated.discard(self.name_of(key))
 
     def copy(self) -> Counter[Any]:
@@ -99,22 +104,29 @@ class CounterTable(StoredDict):
     def __pos__(self) -> Counter[Any]:
         return +self.copy()
 
+    # Counter's in-place operators use only a mapping's methods, so they work on a table too.
     __iadd__, __isub__, __iand__, __ior__, _keep_positive = map(
         vars(Counter).__getitem__, ("__iadd__", "__isub__", "__iand__", "__ior__", "_keep_positive")
     )
 
 
 class PausedTtlTable(StoredDict):
-    """A table whose deadlines move after an outage; see `_commands.state.ttl_pause`."""
+    """A `Leases` field. Nobody can renew a lease in an outage, so its deadline moves afterwards.
+
+    `_commands.state.ttl_pause` does that for the tables that have registered with it.
+    """
 
     def enter(self) -> None:
-        """A read sees an item until the log removes it, since an outage may yet extend it."""
+        """Join the transaction. A read gets the time of the last log entry, and not the present.
+
+        Otherwise it could see a lease as expired during an outage, and the lease would come back.
+        """
         super().enter()
         if not self.transaction.is_write:
             self.store.now_ms = self.transaction.store.entry_ms
 
     def capture(self, captured: list[StoreChange]) -> None:
-        """Also record that this table has TTLs to pause."""
+        """Capture the changes, and register this table along with its first deadline."""
         if (
             self.deadlines
             and self.title not in self.transaction.databases.enter(ttl_pause.TABLES).data
@@ -123,7 +135,7 @@ class PausedTtlTable(StoredDict):
         super().capture(captured)
 
     def put(self, store: Store) -> None:
-        """The same for a write that a plain handler has called on every node."""
+        """Store the changes of a write that every node runs, and register this table likewise."""
         if self.deadlines:
             ttl_pause.register(self.transaction.databases, self.title)
         super().put(store)

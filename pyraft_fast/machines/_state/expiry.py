@@ -1,4 +1,13 @@
-"""What a plain assignment does to an item's expiry, and the warning that asks the author."""
+"""Decides whether `table[key] = value` keeps the deadline of the item that it replaces.
+
+The line does not say, and either may be meant. We follow Redis, where INCR keeps a TTL and SET
+removes it:
+
+    self.hits[ip] += 1               reads a number and assigns one: the deadline stays
+    self.sessions[id] = Session()    the item never expires
+
+Either way the author has left it *unstated*, and gets a warning that recommends `Table.set`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""The changes that the stage has computed and the node has not applied yet."""
+"""Tracks the writes that the leader has run, and whose log entries are not applied yet.
+
+Before each batch, the write pipeline tells us which calls are in flight. Building the overlays from
+that list would repeat the work for every call in it. But the list usually just slides along:
+
+    in the overlays     A B C D
+    still in flight         C D      so we retire A and B, and keep the rest
+"""
 
 from __future__ import annotations
 
@@ -23,15 +30,15 @@ class InFlight:
         self._calls: deque[CallChanges] = deque()  # that they hold, oldest first
 
     def begin(self, batches: list[list[CallChanges]]) -> None:
-        """Let the following calls see the changes of these batches, oldest first.
+        """Let the following calls see the changes of these batches, which are oldest first.
 
-        Usually these are the calls that were added, except for the oldest, which have been applied.
-        Otherwise the stage has dropped some results, and the overlays are built anew.
+        If the pipeline has dropped results that we hold, the overlays are built anew.
         """
         is_continued = self._retire_applied(batches)
         if not is_continued:
             self._overlays = {}
             self._calls.clear()
+
         self._transaction.overlays = self._overlays
         for title in list(self._overlays):
             overlay = self._overlays[title]
@@ -40,13 +47,18 @@ class InFlight:
                 overlay.begin_batch()
             else:
                 del self._overlays[title]
+
         if not is_continued:
             for batch in batches:
                 for call in batch:
                     self.add(call)
 
     def _retire_applied(self, batches: list[list[CallChanges]]) -> bool:
-        """Retire the calls that come before these batches. Returns False if the rest differs."""
+        """Take the calls that come before these batches out of the overlays.
+
+        Returns False if the caller must rebuild the overlays. That is so if the batches are not the
+        tail of the calls that we hold, or if rebuilding is quicker.
+        """
         count = 0
         first = None
         last = None
@@ -56,11 +68,13 @@ class InFlight:
                     first = batch[0]
                 last = batch[-1]
                 count += len(batch)
+
         calls = self._calls
         if not 0 < count <= len(calls):
             return False
         if calls[-1] is not last or calls[len(calls) - count] is not first:
             return False
+
         while len(calls) > count:
             for change in calls.popleft():
                 overlay = self._overlays[change.title]
@@ -78,7 +92,11 @@ class InFlight:
                 overlay.add(change.items, change.deadlines, change.removed)
 
     def end(self) -> tuple[bool, int]:
-        """Hide the changes again. See `Executor.end` for the result."""
+        """Hide the changes in flight again, and return how the batch depends on time.
+
+        The result says whether its calls dealt with any deadline, and when the first item that they
+        saw alive expires, or 0. `overlay` explains why the log entry needs both.
+        """
         self._transaction.overlays = None
         is_timed = False
         until_ms = 0

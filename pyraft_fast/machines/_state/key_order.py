@@ -1,6 +1,14 @@
 """The number and order of a table's keys, as a command that changes them sees them.
 
-It follows each change, so `while self.jobs: self.jobs.popitem()` takes linear time.
+The store stays as it is until the command is done. Yet `len` and loops must show the command's
+changes, in a dict's order:
+
+    in the store    a b c
+    the command     removes a, sets d, sets a again
+    it now sees     b c d a        "a" is both gone from its place, and new
+
+Working that out for each call would make `while self.jobs: self.jobs.popitem()` quadratic. So a
+table creates a `KeyOrder` on first need, and tells it of each later change.
 """
 
 from __future__ import annotations
@@ -23,10 +31,14 @@ class KeyOrder:
         self._table = table
         self._serial = 0
         self._new: OrderedDict[str, int] = OrderedDict()  # with the serial at which each was added
-        self._lost: list[tuple[int, str]] = []  # the same for new names that were removed again
+        # (serial when added, name) of new items removed again.
+        self._lost: list[tuple[int, str]] = []
         self._gone: dict[str, int] = {}  # the stored names that have lost their position, and when
-        self._stored: dict[bool, Iterator[str]] = {}  # from the first that is left, by direction
+        # For each direction, an iterator over the stored names that starts at the first one left.
+        self._stored: dict[bool, Iterator[str]] = {}
         self._stored_count: int | None = None
+
+        # Catch up with the changes that the command has made so far.
         changes = table.changes
         for name in chain(table.removed, changes):
             if (name in table.removed or changes[name] is None) and table.was_there(name):
@@ -61,17 +73,26 @@ class KeyOrder:
         return chain(new, old) if backwards else chain(old, new)
 
     def _old_names(self, backwards: bool) -> Iterator[str]:
+        """Return the stored names that still have their position at this moment."""
         gone, serial = self._gone, self._serial
         names = self._stored.get(backwards) or self._table.stored_names(backwards)
+
+        # Move the saved iterator past the leading names that are gone, so that no later loop has to
+        # skip them again. `tee` lets us look ahead, and gives the caller a copy of its own.
         names, ahead = tee(names)
         for name in ahead:
             if name not in gone:
                 break
-            next(names)  # no later loop has to skip it again
+            next(names)
         self._stored[backwards], names = tee(names)
         return (name for name in names if name not in gone or gone[name] > serial)
 
     def _new_names(self, backwards: bool) -> Iterator[str]:
+        """Return the names that the command has added, as of this moment.
+
+        The loop may change `_new`, so it needs a copy. But `popitem` wants only one name. So we
+        copy the first few now, and reconstruct the rest only if the loop gets that far.
+        """
         first = [
             *islice(reversed(self._new) if backwards else self._new, thresholds.eager_names_max)
         ]
@@ -80,7 +101,7 @@ class KeyOrder:
         return chain(first, self._other_new_names(backwards, self._serial, len(self._lost)))
 
     def _other_new_names(self, backwards: bool, serial: int, lost_count: int) -> Iterator[str]:
-        """The rest of the new names, as they were at an earlier moment."""
+        """Yield the rest of the new names as of `serial`, when `_lost` had `lost_count` entries."""
         known = [(added, name) for name, added in self._new.items()] + self._lost[lost_count:]
         names = [name for added, name in sorted(known, reverse=backwards) if added <= serial]
         yield from names[thresholds.eager_names_max :]

@@ -1,4 +1,21 @@
-"""A store as it will be once the entries in flight are applied. Only writes on the stage see it."""
+"""A store as it will be once the changes in flight are applied.
+
+Suppose one write has raised a counter from 5 to 6, and is not committed yet. The next write must
+find 6, while reads still find 5. So the write pipeline looks through an overlay, which holds only
+the items that differ from the store.
+
+Deadlines
+---------
+A write runs before its log entry gets a timestamp. If it runs at 100 ms and sees a lock that
+expires at 103 ms, its result is wrong for an entry stamped 105 ms. So the overlay records the
+earliest deadline on which a batch has relied. The entry carries that limit, and if it comes too
+late, all nodes skip it and the batch runs again.
+
+Subscribers
+-----------
+Indexes derive their own data from an overlay, and update it only when they are queried. Each
+subscribes with `follow`, and gets a set in which we collect the names that it has yet to see.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +29,8 @@ from pyraft_fast._native._keyspace import get_untracked
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
-UNSEEN_SPARE: Final = 64  # names that a follower may lag behind, beyond twice those in flight
+# A subscriber may lag behind by twice the number of items in flight, plus this many.
+UNSEEN_SPARE: Final = 64
 NEAR_MS: Final = 1000  # while a deadline is this close, each batch looks at all items in flight
 
 
@@ -26,25 +44,36 @@ class Overlay:
     def __init__(self, store: Store) -> None:
         self.store = store
         self.data: Any = store.data
-        self.ends: Any = store.deadlines
-        self.items: dict[str, Any] = {}  # None for one that is removed
+        self.ends: Any = store.deadlines  # the deadlines in the store
+
+        # The changes, by the item's name. None stands for a removed item or a removed deadline.
+        self.items: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}
         self.changed_by: dict[str, object] = {}  # the last call that has changed each item
-        self.moved: dict[str, object] = {}  # the items that lose their position, and by which call
-        self.appended: dict[str, None] = {}  # those of them that are set, in their new order
+        # Items that are new or lose their position, and the call.
+        self.moved: dict[str, object] = {}
+        self.appended: dict[str, None] = {}  # the moved items that exist, in their new order
+
         # No changed item has an earlier deadline, here or in the store. 0 if none has any.
         self.earliest_ms = 0
-        self._is_near = False  # that time, in the last batch
-        self.is_timed = False  # an item had a deadline
+        self._is_near = False  # whether `earliest_ms` was within NEAR_MS at the last batch
+        self.is_timed = False  # whether this batch has dealt with any deadline
         self.until_ms = 0  # the earliest deadline of a live item that was looked at
-        self._unwalked: list[str] | None = None  # deadlines set since the batch's last `walk`
-        self._unseen: dict[object, set[str]] = {}  # by follower; see `follow`
-        self._gains: dict[str, int] = {}  # 1 for an item that the store lacks, -1 for the opposite
+        # The items that have got a deadline since the last `walk`. None before a batch's first.
+        self._unwalked: list[str] | None = None
+
+        # The names that each subscriber has yet to see. `growth` subscribes under the key None.
+        self._unseen: dict[object, set[str]] = {}
+        # 1 for an item that we add to the store, -1 if we remove it.
+        self._gains: dict[str, int] = {}
         self._growth = 0  # their sum
 
     def begin_batch(self) -> None:
         """Forget what the last batch has looked at, since the next one runs at another time."""
         self.is_timed, self.until_ms, self._unwalked = bool(self.deadlines), 0, None
+
+        # Items expire without a call that would notify us, so the count may be stale near a
+        # deadline. `earliest_ms` may be stale too, since `retire` does not raise it.
         if self._is_near or self._has_near_deadline():
             self._unseen.pop(None, None)  # `growth` starts over
             self.earliest_ms = 0
@@ -65,10 +94,15 @@ class Overlay:
         return self.earliest_ms != 0 and self.earliest_ms <= self.store.now_ms
 
     def add(self, changes: dict[str, Any], deadlines: dict[str, Any], removed: Any) -> None:
-        """Add a call's changes. An item loses its deadline unless `deadlines` has one."""
+        """Add a call's changes. An item loses its deadline unless `deadlines` has one.
+
+        `removed` names all items that the call has removed. As in a dict, one that it has set again
+        moves to the end.
+        """
         others = changes
         if len(removed) >= thresholds.bulk_items_min and not (self.deadlines or self.ends):
             others = self._add_removals(changes, removed)
+
         for name, stored in others.items():
             if self.find(name) is None or name in removed:
                 self.moved[name] = changes
@@ -80,6 +114,7 @@ class Overlay:
             if (self.deadlines or self.ends) and self.deadline_of(name) is not None:
                 self._note_deadline(self.ends.get(name))
                 self.deadlines[name] = None
+
         for name, deadline in deadlines.items():
             self._note_deadline(self.ends.get(name))
             self._note_deadline(deadline)
@@ -88,6 +123,7 @@ class Overlay:
             self.is_timed = True
             if self._unwalked is not None:
                 self._unwalked.append(name)
+
         if self._unseen:
             self._notify(changes, deadlines)
 
@@ -97,6 +133,7 @@ class Overlay:
         gone = changes.copy() if kept else changes
         for name in kept:
             del gone[name]
+
         self.appended = {name: None for name in self.appended if name not in removed}
         self.items.update(gone)
         authors = dict.fromkeys(gone, changes)
@@ -118,15 +155,18 @@ class Overlay:
             self._notify(changes, deadlines)
 
     def _release(self, name: str, call: object) -> None:
+        """Forget an item's change, unless a later call has changed the item again."""
         if self.changed_by.get(name) is call:
             del self.changed_by[name]
             self.items.pop(name, None)
             self.deadlines.pop(name, None)
 
     def follow(self, follower: object) -> set[str]:
-        """The names of all items in flight, in a set that gains each name that changes later.
+        """Subscribe to changes. Returns a set with the names of all items in flight.
 
-        The follower removes those that it has dealt with. If it lags too far behind, it is dropped.
+        We add each name that is changed or retired later, and the subscriber removes those that it
+        has dealt with. A subscriber that lags too far behind is dropped, so that an index which
+        nobody queries cannot fill the memory. Check `is_followed` before relying on the set.
         """
         unseen = self._unseen[follower] = set(self.changed_by)
         return unseen
@@ -150,7 +190,7 @@ class Overlay:
         return self.deadlines[name] if name in self.deadlines else self.ends.get(name)
 
     def find(self, name: str) -> Any:
-        """An item's stored form, or None."""
+        """Return an item's stored value, or None if it is missing or has expired."""
         stored = self.items[name] if name in self.items else get_untracked(self.data, name)
         if stored is None or not (self.deadlines or self.ends):
             return stored
@@ -158,6 +198,7 @@ class Overlay:
         return stored if deadline is None or self._is_ahead(deadline) else None
 
     def _is_ahead(self, deadline: int) -> bool:
+        """Return whether a deadline is in the future, and record that the batch relies on that."""
         self.is_timed = True
         if deadline <= self.store.now_ms:
             return False
@@ -165,9 +206,11 @@ class Overlay:
         return True
 
     def walk(self) -> None:
-        """Record that a call depends on all items."""
+        """Record that a call depends on all items, and so on the next deadline of any of them."""
         names: Iterable[str] | None = self._unwalked
         if names is None:
+            # This is the batch's first walk. While `earliest_ms` is far away, it can stand for all
+            # deadlines in flight. Later walks need only look at those that were set since.
             names = self.deadlines if self._has_near_deadline() else ()
             if self.earliest_ms != 0:
                 self._is_ahead(self.earliest_ms)
@@ -175,6 +218,7 @@ class Overlay:
                 self._is_ahead(self.store.deadline_after(self.store.now_ms))
         elif not names:
             return
+
         for name in names:
             deadline = self.deadlines[name]
             if deadline is not None:
@@ -196,15 +240,17 @@ class Overlay:
         return self.find(name) is not None
 
     def growth(self) -> int:
-        """How many more items there are than in the store."""
+        """Return how many more items there are than in the store. It recounts only changed ones."""
         unseen = self._unseen.pop(None, None)  # an interruption must not leave half a count
         if unseen is None:
             self._gains, self._growth, unseen = {}, 0, set(self.changed_by)
+
         for name in unseen:
             self._growth -= self._gains.pop(name, 0)
             if name in self.changed_by:
                 gain = self._gains[name] = int(self.has(name)) - int(self.store.has(name))
                 self._growth += gain
+
         self._unseen[None] = set()
         return self._growth
 

@@ -1,7 +1,11 @@
-"""What machines do at an agreement level. No other module of `machines` compares levels.
+"""The behaviour of machines that depends on the cluster's agreement level.
 
-A running command asks `transaction.rules`. The level may have changed since the last command
-began, so code that also runs between commands asks `transaction.current_rules()`.
+Nodes with different releases of pyraft-fast must get the same result from a log entry. So a new
+behaviour begins only at its level. This module turns the level into named flags, and no other
+module of `machines` compares levels.
+
+A running command asks `transaction.rules`. The level may have changed since the last command began,
+so code that also runs between commands asks `transaction.current_rules()`.
 """
 
 from __future__ import annotations
@@ -20,7 +24,8 @@ AnyView: TypeAlias = Any
 class MachineRules:
     """The rules of one level. `_commands.state.rules` explains the flags.
 
-    The methods are steps that earlier levels take differently, in a subclass in `_legacy`.
+    The methods give the answers of the newest level, which need no condition. A subclass in
+    `_legacy` overrides them for earlier levels, and uses their arguments.
     """
 
     def __init__(self, level: int) -> None:
@@ -48,11 +53,17 @@ class MachineRules:
         return form
 
     def marks_container_ends(self, table: AnyView) -> bool:
-        """Whether a loop tells a container's elements from its reference count; see `_borrow`."""
+        """Whether a loop's list of a value's objects marks where each container ends.
+
+        `_native._borrow` compares such lists to tell whether the loop's body has changed a value.
+        """
         return True
 
     def counts_as_read(self, table: AnyView, value: object, is_get: bool) -> bool:
-        """Whether `get`, or else `setdefault`, lets a later assignment keep an item's expiry."""
+        """Whether this lookup counts as reading the item, for the rule in `expiry`.
+
+        The lookup is a `get` if `is_get` is set, and otherwise a `setdefault`.
+        """
         return True
 
     def overrule_expiry(self, table: AnyView, name: str, value: object) -> bool | None:

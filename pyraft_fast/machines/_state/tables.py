@@ -1,5 +1,14 @@
 # cython: always_allow_keywords=True
-"""A machine's fields and dicts, as its commands see them."""
+"""A machine's fields and dicts, as its commands see them.
+
+`self.revenue` is a `Field` descriptor, which reads from the machine's `StoredFields`. `self.orders`
+is a `StoredDict`, which imitates a dict and decodes only the items that are used. Both leave the
+tracking of changes to `StoreView`.
+
+A dict finds keys by equality, but a store finds names by their text. Much of `StoredDict` bridges
+that gap: `orders[7.0]` must find the item "7", and a new key must come back from its name
+unchanged.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +55,7 @@ encode_json: Final = msgspec.json.Encoder().encode
 
 
 def fields_of(machine: Any) -> StoredFields:
-    """The part that holds a machine's single-value fields."""
+    """Return the `StoredFields` of a machine. In compiled code, the result has its C type."""
     fields: StoredFields = machine._fields
     return fields
 
@@ -81,7 +90,7 @@ class StoredFields(StoreView):
         # The machine's attributes by their stored names, where the two differ.
         self.attributes: dict[str, str] = {}
         self.default_of: Callable[[str], Any] = self._default_of
-        self._long_fields: set[str] = set()  # that were reported
+        self._long_fields: set[str] = set()  # the fields whose growth we have warned about
 
     def warn_growing(self, name: str, value: Any) -> None:
         if name in self._long_fields:
@@ -105,7 +114,11 @@ class StoredFields(StoreView):
         return self.default_of(name) if stored is None else stored
 
     def set_field(self, name: str, value: Any) -> None:
-        """Set a field. The value that follows a None gets no unknown fields from the one before."""
+        """Set a field.
+
+        None counts as a removal. So if the write assigns a record afterwards, that record does not
+        inherit the unknown fields of the old one.
+        """
         self.assign(name, value)
         if value is None and self.overlay is not None:
             self.removed.add(name)
@@ -125,7 +138,10 @@ class StoredFields(StoreView):
 
 
 class StoredDict(StoreView):
-    """The implementation of a machine's `dict` and `Table` fields."""
+    """The implementation of a machine's `dict` and `Table` fields.
+
+    `names` is the type of the keys, and `form` that of the values.
+    """
 
     def __init__(
         self, title: str, transaction: MachineTransaction, names: ValueType, form: ValueType
@@ -133,29 +149,34 @@ class StoredDict(StoreView):
         super().__init__(title, transaction)
         self.names = names
         self.form = self.value_codec = form
-        self.has_texts = names.kind is str  # for keys
-        # For keys such as (user, article), which are common enough to have a short way.
+        self.has_texts = names.kind is str  # the keys are their own names
+
+        # Keys such as (user, article) are common enough to have a fast path, straight to JSON.
         self.plain_parts = _plain_parts(names)
         self._decode_key = msgspec.json.Decoder(names.kind).decode if self.plain_parts else None
-        self._plain_name: str | None = None  # of the last such key, which needs no check
+        self._plain_name: str | None = None  # the name of the last such key, which needs no check
         self.may_change_keys = _may_change_keys(names)
+
         self.is_simple = form.is_simple
         self.simple_kind = form.kind if form.is_simple else None
         # The machine's attribute for this table.
         self.attribute = title.partition(".")[2]
         # Values of this class need no check.
         self.kind = None if form.has_limits else form.kind
+
+        # Equal keys may have different names, as Decimal("10.5") and Decimal("10.50") do.
         is_respelled = names.traits.has_spellings or names.traits.has_changing_text
         # Below level 10, the elements of such a set were stored in any order.
         is_respelled = is_respelled or names.traits.has_unsortable_sets
         self.spellings = Spellings(self) if is_respelled else None
+
         self.is_iterated = self.has_read_items = False  # by the running command
         self.resizes = 0  # changes when it gains or loses a key, or the command ends
-        self.has_warned = False
+        self.has_warned = False  # about a resize during a loop
         # The items with a deadline that the command has assigned, without saying if it stays.
         self.unstated: set[str] = set()
-        self.warned_commands: set[str] = set()  # about that
-        self._has_long_items = False  # and that was reported
+        self.warned_commands: set[str] = set()  # the commands that were warned about `unstated`
+        self._has_long_items = False  # whether we have warned about a growing item
 
     def warn_growing(self, name: str, value: Any) -> None:
         if not self._has_long_items:
@@ -174,6 +195,8 @@ class StoredDict(StoreView):
         StoreView.check_write(self, name)
         if self.is_iterated and not self.has(name):
             self.resizes += 1
+
+        # A key that cannot be decoded from its name would break every later loop over the table.
         if name == self._plain_name:
             return
         is_unchecked = not self.names.is_simple and self.transaction.captured is not None
@@ -199,17 +222,22 @@ class StoredDict(StoreView):
         self.resizes += 1
 
     def name_of(self, key: Any) -> str:
-        """The string under which a key is stored."""
+        """Return the name under which to store a key. Raises TypeError for a wrong simple type.
+
+        If an equal key is stored in another spelling, this is that item's name.
+        """
         if type(key) is str and self.has_texts:
             return key
         if self._is_plain_tuple(key):
             return self._name_of_plain(key)
+
         names = self.names
         if type(key) is not names.kind and self.transaction.rules.has_exact_values:
             key = standard(key)
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
         name = names.name(key)
+
         if self.may_change_keys:
             self._warn_changed_key(key, name)
         elif names.classes and not names.root.fits(key):
@@ -219,7 +247,7 @@ class StoredDict(StoreView):
         return name
 
     def _warn_other_class(self, key: Any) -> None:
-        """Names are made without the key's codec, which is what reports a look-alike record."""
+        """Run a key through its codec, which warns if it only looks like the declared record."""
         with suppress(msgspec.ValidationError, TypeError, ValueError):
             self.names.plain(key, False)
 
@@ -252,7 +280,10 @@ class StoredDict(StoreView):
         return name
 
     def find_name(self, key: Any) -> str | None:
-        """The same for a lookup. None for a key that equals none of this type, such as None."""
+        """Return the name to look up, or None if the key cannot equal any of the declared type.
+
+        This is more lenient than `name_of`, since `None in self.orders` must simply be false.
+        """
         kind = self.names.kind
         if self._is_plain_tuple(key):
             return self._name_of_plain(key)
@@ -264,6 +295,9 @@ class StoredDict(StoreView):
             return self.name_of(_with_integers(key) if is_exact else key)
         if type(key) is kind or not self.names.is_simple:
             return self.name_of(key)
+
+        # The keys have a simple type, and this one has another. Like a dict, we raise TypeError if
+        # it is unhashable.
         hash(key)
         if kind is str and isinstance(key, str):  # `str` would give the name of an enum's member
             return str.__str__(key)
@@ -290,7 +324,7 @@ class StoredDict(StoreView):
         return self.exists(name)
 
     def exists(self, name: str) -> bool:
-        """The same for a command that has called `walk`."""
+        """Like `has`, for a command that has called `walk` and so need not record single items."""
         if self.held and name in self.held:
             return True
         if self.changes and name in self.changes:
@@ -341,6 +375,7 @@ class StoredDict(StoreView):
         elif self.deadlines or self.removed:
             self.assign(name, value)
         elif self.is_simple and type(value) is self.kind and storable(value):
+            # This is `assign` for a str or number that needs no encoding.
             self.check_write(name)
             self.changes[name] = value
             if self.key_order is not None:
@@ -349,7 +384,7 @@ class StoredDict(StoreView):
             self.assign(name, value)
 
     def _assign_expiring(self, name: str, value: Any) -> None:
-        """Run a plain assignment to an item that has a deadline."""
+        """Assign to an item that has a deadline. `expiry` explains whether that deadline stays."""
         overruled = self.transaction.rules.overrule_expiry(self, name, value)
         keep_expiry = False
         if overruled is not None:
@@ -435,6 +470,7 @@ class StoredDict(StoreView):
         return map(self.read_key, names)
 
     def _refuse_misread_key(self, name: str) -> str:
+        """Return `name`, but stop `migrate` if this key was stored with another type."""
         if name not in self.set_names and name not in self.changes:
             for reason in self.misread[self.title]:
                 if reason.startswith(f"{self.title.partition('.')[2]}.keys()"):
@@ -451,7 +487,10 @@ class StoredDict(StoreView):
             raise transaction.deferred(refusal) from None
 
     def warn_loop(self) -> None:
-        """The table has changed under a loop. Python would raise, but earlier releases did not."""
+        """Warn once that keys were added or removed during a loop.
+
+        A dict would raise, but released programs rely on the loop going on.
+        """
         self.walk()  # raises if the command has ended
         if not self.has_warned:
             self.has_warned = True
@@ -463,13 +502,13 @@ class StoredDict(StoreView):
             )
 
     def has_due(self) -> bool:
-        """Whether an item that a view lists may have expired."""
+        """Whether an item may have expired that the store, and so its indexes, still contain."""
         if self.overlay is not None and self.overlay.has_due():
             return True
         return bool(self.ends) and self.store.has_due
 
     def due_names(self, count_max: int) -> list[str] | None:
-        """The names of those items. None if it would have to look at more than `count_max`."""
+        """Return the expired items, or None if that means looking at more than `count_max`."""
         overlay = self.overlay
         in_flight = overlay.deadlines if overlay is not None and overlay.has_due() else {}
         names = self.store.due_candidates(count_max - len(in_flight))
@@ -541,6 +580,8 @@ class StoredDict(StoreView):
             for name in names:
                 self.remove(name)
             return
+
+        # Nothing needs to hear of each item, so we do the work of `remove` in bulk.
         gone = dict.fromkeys(names)
         if gone:
             self.check_write(next(iter(gone)))
@@ -613,6 +654,7 @@ class StoredDict(StoreView):
             raise self.transaction.refuse(f"the end of {self.title}[{name!r}]")
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
+
         store = self.transaction.store
         is_too_long = seconds is not None and seconds > EXPIRY_SECONDS_MAX
         if is_too_long and self.transaction.rules.computes_writes:

@@ -1,14 +1,15 @@
-"""The transaction of a running command, and its views of the stores that hold a machine's state.
+"""The transaction of a running command, and its access to the stores of a machine.
 
-Each item of a dict has its own key, so a change costs only as much as the item, and digests cover
-it. A running command works on private copies, which it may change in place. When it returns, all
-changed values are stored. If it raises, none are.
+A command works on private copies, which it may change in place. When it returns, all changed values
+are stored. If it raises, none are. Take `self.orders["a"].state = "shipped"`:
 
-For example, `self.orders["a"].state = "shipped"` decodes the order. After the command the order is
-encoded again, and stored because its bytes differ.
+    begin     opens the node's `MachineTransaction`
+    fetch     the `StoreView` of the orders decodes "a", and holds on to the object
+    settle    encodes each held object again; these bytes differ, so they become a change
+    commit    captures the changes for the log, or stores them if every node runs this write
+    end       drops the copies
 
-On the leader's stage a write sees the stores through overlays, and its changes are captured for the
-log instead of stored; see `_execution.executor`.
+When a log entry with captured changes is applied, `StoreView.take` stores them on every node.
 """
 
 from __future__ import annotations
@@ -41,20 +42,23 @@ from pyraft_fast.machines._values.value_type import ValueType, noting
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
-GONE: Final = object()  # in place of a value that was removed
+GONE: Final = object()  # stands for a missing item, since None is a valid value
 NO_NAMES: Final[frozenset[str]] = frozenset()
 
 
 class TooManyItems(BaseException):
-    """A migration walks a table that is too large for one log entry."""
+    """Stops a `migrate` that walks a table too large for one log entry.
+
+    Like the next two signals, it must get past the program's `except Exception`.
+    """
 
 
 class Misread(BaseException):
-    """A migration reads a field whose stored type differs."""
+    """Stops a `migrate` that reads a field which was stored with another type."""
 
 
 class MetUnknownFields(BaseException):
-    """A migration has met a field that its class does not know, and has not kept `fetched`."""
+    """Stops a `migrate` that meets unknown fields while `keeps_fetched` is off."""
 
 
 def _refuse_nested(outer: str, inner: str) -> None:
@@ -72,16 +76,17 @@ def _unreadable(command: str, item: str, error: Exception) -> Exception:
 class MachineTransaction:
     """Holds the uncommitted changes of the running command. Each node has one, and reuses it.
 
-    States:
-    - Closed: no command runs, and a view raises if it is used.
-    - Open, after `begin`: each view that the command uses joins `parts`, and collects its changes.
-    - Settled, after `settle`: every change is encoded and checked, so `commit` refuses none.
-    `end` closes the transaction from any state, and drops what was not committed.
+    It has three states. `end` closes it from any of them, and drops what was not committed.
 
-    Invariants:
+    - Closed: no command runs, and a `StoreView` raises if it is used.
+    - Open, after `begin`: each `StoreView` that the command uses joins `parts`.
+    - Settled, after `settle`: every change is encoded and checked, so `commit` refuses none.
+
+    These always hold:
+
     - A command changes the stores only in `commit`, so one that raises leaves no trace.
-    - A view is in `parts` exactly while its `is_used` is set.
-    - While `overlays` is set, the stage runs, and views see the changes that are in flight.
+    - A `StoreView` is in `parts` exactly while its `is_used` is set.
+    - While `overlays` is set, commands see the changes that are in flight.
     - While `captured` is set, `commit` appends the changes to it and leaves the stores alone.
     """
 
@@ -96,41 +101,58 @@ class MachineTransaction:
         self.store = store  # database 0 of the node
         self.databases = store.databases
         self.tracker = store.tracker
+
         # The level at which the last command began, and its rules.
         self.level = 0
         self.rules = rules_of(self.level)
         self._rules_of = rules_of
         self._on_level = on_level  # called before the first command at another level
         self.outcome = store.outcome
+
         self.command = ""
         self.is_open = False
         self.is_write = False
-        self.is_snapshot = False  # one read stays open, so it must not collect its copies
-        # The stage runs in this thread.
+        # `open_snapshot` keeps one read open for good, so its copies must not pile up in `held`.
+        self.is_snapshot = False
+        # The id of the thread in which the write pipeline runs.
         self.thread = 0
-        # These remove what a command has left in a machine outside its state; see `_attributes`.
+        # These remove what a command has left in a machine outside its state; see `attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}
+
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
         self.migrate_signal: BaseException | None = None  # see `stop_migrate`
-        self.views: dict[str, list[View]] = {}  # by the title of their table
-        self.parts: tuple[StoreView, ...] = ()  # those that the command has used
-        self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
-        self.waited: Any = None  # what `wait` or `deferred` has raised, in case it is swallowed
+
+        self.views: dict[str, list[View]] = {}  # indexes and the like, by their table's title
+        self.parts: tuple[StoreView, ...] = ()  # the stores that the command has used
+        # If the command may block, the keys of all that it has read. A change to one wakes it.
+        self.looks: list[Any] | None = None
+        # The exception from `Machine.wait` or `deferred`. It is raised again after the command, in
+        # case the program has swallowed it.
+        self.waited: Any = None
         self.feed: Any = None  # the change feed, once it has a reader
-        self.assignments: Any = None  # to whole dicts, if the command has made any
-        self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs
-        self.captured: list[StoreChange] | None = None  # what the call that it runs has changed
+        self.assignments: Any = None  # an `Assignments`, once the command has replaced a whole dict
+
+        # The write pipeline sets these two: the overlays by title, and a list for a call's changes.
+        self.overlays: dict[str, Overlay] | None = None
+        self.captured: list[StoreChange] | None = None
+
+        # Unknown fields are rare, so a write tracks its records only once it has met such a field.
+        # It must then know the records that it has fetched so far. `fetched` has those which no
+        # view holds, each with its type.
         self.unknown = UnknownFields()
-        self.has_unknown = False  # the running write has fetched such fields
-        self.fetched: list[Any] = []  # types and values that it fetched before, and no view holds
+        self.has_unknown = False  # whether the running write has met any
+        self.fetched: list[Any] = []
         self.keeps_fetched = True  # see `Migration.compute_large`
-        self.fetching = noting()
+        self.fetching = noting()  # gets the decoder's findings about the last value
+
         self.default_writer: Any = None  # while the node serves; see `_versions.default_writer`
-        self.savepoint: Any = None  # while an inner call runs
+        self.savepoint: Any = None  # while a call through `self.other` runs
         self.adopt_decimals()
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
         self.cluster = cluster  # the id of the node's cluster, or 0 until it is known
-        self.in_direct_read = in_direct_read  # whether it runs in its caller's thread
+        self.in_direct_read = in_direct_read  # whether the command runs in its caller's thread
+
+        # These are attributes so that `_legacy` can replace them while it replays an old log.
         self.refuse_nested = _refuse_nested
         self.unreadable = _unreadable
 
@@ -150,6 +172,7 @@ class MachineTransaction:
             self.refuse_nested(self.command, command)
         if self.parts:  # the last `end` has failed, as it may when memory runs out
             self.end()
+
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
@@ -199,10 +222,14 @@ class MachineTransaction:
                 view.settle()
             if view.changes or view.deadlines:
                 has_changes = True
+
         if self.assignments is not None:
             self.assignments.settle()
             for view in self.parts:
                 has_changes = has_changes or bool(view.changes)
+
+        # Only now are all changes known, so unique indexes can check them. Each version of a class
+        # has its own indexes on the same store, and only those of the running one count.
         for view in self.parts:
             if view.views and view.changes:
                 for derived in view.views:
@@ -211,7 +238,7 @@ class MachineTransaction:
         return has_changes
 
     def commit(self) -> None:
-        """Store the changes that `settle` has validated."""
+        """Capture the changes for the log, or else store them. Call `settle` first."""
         databases = self.databases
         if self.captured is not None:
             for view in self.parts:
@@ -220,7 +247,9 @@ class MachineTransaction:
             if self.has_unknown:
                 self.unknown.report(self.command)
             return
-        outdate(self.store)  # a plain handler has called the write
+
+        # This write has bypassed the pipeline, so the results in flight rest on a stale state.
+        outdate(self.store)
         for view in self.parts:
             if view.changes or view.deadlines:
                 if databases.is_digesting:
@@ -229,7 +258,7 @@ class MachineTransaction:
                     view.put(view.store)
 
     def note_unknown(self, form: ValueType, data: Any, value: Any) -> None:
-        """The running write has an argument whose data may have fields of another release."""
+        """Track the unknown fields in an argument, which was decoded from `data` to `value`."""
         self.track_unknown().note(form, data, value)
 
     def track_unknown(self) -> UnknownFields:
@@ -246,7 +275,7 @@ class MachineTransaction:
         return self.unknown
 
     def overlay_of(self, title: str) -> Overlay:
-        """A store with the changes in flight, as the calls on the stage see it."""
+        """Return the overlay of a store, which is created on first use. `overlays` must be set."""
         overlays: Any = self.overlays
         overlay: Overlay | None = overlays.get(title)
         if overlay is None:
@@ -254,7 +283,10 @@ class MachineTransaction:
         return overlay
 
     def deferred(self, error: Exception) -> Exception:
-        """Note a TryAgain, so that an `except` cannot take an unreadable item for a missing one."""
+        """Return `error` for raising. A TryAgain will fail the command even if it is caught.
+
+        Otherwise a program's `except` could take an unreadable item for a missing one.
+        """
         if type(error) is TryAgain and self.rules.computes_writes:
             self.waited = error
         return error
@@ -265,7 +297,10 @@ class MachineTransaction:
         raise signal
 
     def may_change(self) -> bool:
-        """False in a read, and in a thread that may outlive its write and meet another one."""
+        """Whether the caller may change the state: it is a write, in that write's own thread.
+
+        A thread that a write has started could outlive it, and change the next write's data.
+        """
         return self.is_write and (self.captured is None or self.thread == get_ident())
 
     def refuse(self, what: str) -> CommandError:
@@ -283,37 +318,49 @@ class MachineTransaction:
 
 
 class StoreView:
-    """Shows the store called `title` to the running command, with that command's changes."""
+    """One store as the running command sees it, together with that command's changes.
+
+    A mutable value stays in `held` as an object until `settle`, since the command may still change
+    it. An immutable one is encoded as soon as it is assigned, and goes straight into `changes`.
+
+    The subclasses in `tables` know the items' types. This class alone is enough to store changes
+    from the log, on a node whose program lacks the machine.
+    """
 
     def __init__(self, title: str, transaction: MachineTransaction) -> None:
         self.title = title
         self.transaction = transaction
         self.store = transaction.databases.enter(title)
         self.data: Any = self.store.data
-        self.ends: Any = self.store.deadlines
+        self.ends: Any = self.store.deadlines  # the deadlines in the store
         self.is_simple = False  # all values are stored as they are
         self.simple_kind: Any = None  # their class, if so
-        # The items, or the title, that may not be written yet, since other nodes have other types.
+
+        # `_versions` sets the next three. In the first two, the title stands for all items.
+        # `retyped` items may not be written yet, because other nodes declare another type.
         self.retyped: set[str] = set()
-        # The items, or the title, that `migrate` may replace but not read, each with the reasons.
+        # `migrate` may replace these items but not read them. Each comes with the reasons.
         self.misread: dict[str, list[str]] = {}
-        self.may_drop = True  # all nodes have the class's `drops`; see `Lineage.follow_catalog`
-        self.is_used = False  # by the command that runs
+        self.may_drop = True  # whether writes delete the fields in the class's `drops` yet
+
+        # The state of the running command, by the items' names. `forget` resets it.
+        self.is_used = False
         self.held: dict[str, Any] = {}  # values that it may change in place
-        self.set_names: set[str] = set()  # those of them that it has set
+        self.set_names: set[str] = set()  # the held items that it has assigned, not just fetched
         # The items to store when it is done. None removes an item.
         self.changes: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
         self.removed: set[str] = set()  # if they are set again, they move to the end
-        self.updated: set[str] = set()  # read first, so that setting them keeps their expiry
+        self.updated: set[str] = set()  # the items that it has read, for the rule in `expiry`
+
         self.views = transaction.views.setdefault(title, [])
         self.conversion: Any = None  # while some items still have an earlier version's type
         # The items may lack a field whose default is generated; see `_versions.completion`.
         self.is_incomplete = False
-        self.first_defaults: Any = None  # while they may lack one that this class has changed
+        self.first_defaults: Any = None  # a `FirstDefaults`, if this class has changed a default
         self.key: Any = title  # wakes blocked callers that looked at all items
-        self.alone = (self,)
-        self.overlay: Overlay | None = None  # while a call on the stage uses this part
+        self.alone = (self,)  # spares most commands a new tuple for `transaction.parts`
+        self.overlay: Overlay | None = None  # while a call in the write pipeline uses this store
         self.remembered: set[int] = set()  # the ids of the values that `remember` has kept
         # These two follow the running command's changes, once it has needed them.
         self.follower: Any = None  # for the table's indexes; see `_indexes.own_changes`
@@ -321,30 +368,33 @@ class StoreView:
         self.edits = 0  # counts the items that commands have begun to set or remove
 
     def form_of(self, name: str) -> ValueType:
-        """The type of an item."""
+        """Return the type that the class declares for an item."""
         raise NotImplementedError
 
     def codec_of(self, name: str) -> ValueType:
-        """The type with which the running command decodes and encodes an item."""
+        """Return the type that encodes an item now. At old levels, it differs from `form_of`."""
         raise NotImplementedError
 
     def before(self, name: str) -> Any:
-        """An item's stored form before this command, or None."""
+        """Return what `settle` compares a fetched item with: its earlier stored value, or None."""
         return self.found(name)
 
     def found(self, name: str) -> Any:
-        """An item's stored form, or None."""
+        """Return an item's stored value without this command's changes, or None if it has none."""
         overlay = self.overlay
         if overlay is not None:
             stored = overlay.find(name)
         else:
             stored = self.store.find(name) if self.ends else get_untracked(self.data, name)
+
+        # After a migration's switch, the store may still have the old version's value. A change in
+        # flight comes from the new version, and needs no conversion.
         if self.conversion is None or stored is None or (overlay and name in overlay.items):
             return stored if self.first_defaults is None else self.with_first(name, stored)
         return self.conversion.current(name, stored)
 
     def raw(self, name: str) -> Any:
-        """Like `found`, for views: without the changes in flight, and even if it has expired."""
+        """Like `found`, for indexes: without the changes in flight, and even if it has expired."""
         stored = get_untracked(self.data, name)
         if self.conversion is None or stored is None:
             return stored if self.first_defaults is None else self.with_first(name, stored)
@@ -354,7 +404,7 @@ class StoreView:
             return None
 
     def with_first(self, name: str, stored: Any) -> Any:
-        """A stored form with the defaults that it had first; see `_versions.first_defaults`."""
+        """Fill in the fields that a value lacks, if this class has changed their first default."""
         if self.first_defaults is None or stored is None:
             return stored
         return self.first_defaults.completed(self.form_of(name), stored)
@@ -386,7 +436,7 @@ class StoreView:
             self.remembered.clear()
 
     def enter(self) -> None:
-        """Register this part with the running command."""
+        """Join the running command's transaction. Raises RuntimeError if no command runs."""
         transaction = self.transaction
         if not transaction.is_open:
             raise RuntimeError(
@@ -406,6 +456,7 @@ class StoreView:
             if self.follower is not None:
                 self.follower.note_fetch(name, self.held[name])
             return self.held[name]
+
         stored = self.changes[name] if self.changes and name in self.changes else self.found(name)
         if stored is None:
             return GONE
@@ -421,10 +472,14 @@ class StoreView:
             self.transaction.savepoint.note(self, name)
 
     def _decode(self, name: str, stored: Any) -> Any:
-        """A private copy of a stored value. It is held if the command can change it in place."""
+        """Return a private copy of a stored value, and hold it if it can be changed in place.
+
+        Raises TryAgain if this release cannot read the value, or not yet.
+        """
         if self.misread and name not in self.changes:
             for reason in self.misread.get(name) or self.misread.get(self.title) or []:
                 self.transaction.stop_migrate(Misread(reason))
+
         form = self.codec_of(name)
         notes = self.transaction.fetching
         notes.lacks_generated = notes.has_unknown = False
@@ -432,17 +487,20 @@ class StoreView:
             value = form.fetch(stored, notes)
         except msgspec.ValidationError as error:
             raise self.transaction.deferred(self.unreadable(name, error)) from None
+
         if notes.lacks_generated and self.is_incomplete and form.has_generated:
             savepoint = self.transaction.savepoint
             if self.overlay is None or form.is_fixed or (savepoint and savepoint.is_read):
                 # This command would not store the default.
                 self.refuse_incomplete(f"{self.title}[{name!r}]", name)
+
         if self.overlay is not None:
             if notes.has_unknown or (self.transaction.has_unknown and form.has_records):
                 # Decoding it again spares all other writes the bookkeeping.
                 value = self.transaction.track_unknown().fetch((self.title, name), form, stored)
             elif form.is_fixed and form.has_records and self.transaction.keeps_fetched:
                 self.transaction.fetched.append((form, value))
+
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
             if self.follower is not None:
@@ -452,14 +510,20 @@ class StoreView:
         return value
 
     def restore(self, name: str, edits: int) -> None:
-        """A savepoint has put an item back as it was when there had been this many `edits`."""
+        """Tell the indexes and the key order that a savepoint has rolled an item back.
+
+        `edits` is the value that `self.edits` had when the savepoint noted the item.
+        """
         if self.follower is not None:
             self.follower.note_change(name)
         if self.edits != edits:
             self.key_order = None
 
     def remember(self, name: str) -> None:
-        """Add a held value to the transaction's `fetched`, unless the command has set it."""
+        """Keep a fetched value known to the tracking of unknown fields, even if it leaves `held`.
+
+        After `self.done[k] = self.open.pop(k)`, the record must not pass for a new one.
+        """
         if self.overlay is not None and name in self.held and name not in self.set_names:
             form = self.codec_of(name)
             if form.has_records and self.transaction.keeps_fetched:
@@ -479,11 +543,13 @@ class StoreView:
         transaction = self.transaction
         if not transaction.rules.awaits_default(self, name):
             return
+
         why = f"{item} is still waiting for the default of a new field"
         error = TryAgain(f"'{transaction.command}' was not executed: {why}")
         if transaction.rules.stores_defaults_for_reads and transaction.default_writer is not None:
             if transaction.in_direct_read():
                 raise NeedsServingThread
+            # A loop would stop again at the next item, so it asks for all of them at once.
             wanted = None if getattr(self, "is_iterated", False) else name
             transaction.default_writer.request(self, wanted)
         raise transaction.deferred(error)
@@ -494,6 +560,7 @@ class StoreView:
         form = self.codec_of(name)
         if self.removed and name in self.removed and self.changes.get(name, GONE) is None:
             del self.changes[name]  # it gets a new position
+
         if form.is_fixed:
             self.changes[name] = self.kept(form, name, value)
         else:
@@ -501,6 +568,7 @@ class StoreView:
             self.changes.pop(name, None)
             self.held[name] = value
             self.set_names.add(name)
+
         if self.key_order is not None:
             self.key_order.put(name)
         if self.deadlines:
@@ -514,6 +582,7 @@ class StoreView:
             name in self.set_names or name in self.changes
         ):
             self.transaction.savepoint.note_order(self.held if name in self.held else self.changes)
+
         self.held.pop(name, None)
         self.set_names.discard(name)
         self.deadlines.pop(name, None)
@@ -524,17 +593,22 @@ class StoreView:
             self.key_order.remove(name)
 
     def check_write(self, name: str) -> None:
-        """Raise CommandError if the caller may not change the state."""
+        """Prepare to set or remove an item, and tell the savepoint and the indexes about it.
+
+        Raises CommandError if the caller may not write, and TryAgain if the item is `retyped`.
+        """
         if not self.is_used:
             self.enter()
         if not self.transaction.may_change():
             raise self.transaction.refuse(f"{self.title}[{name!r}]")
+
         if self.retyped and self.overlay is not None and self.retyped & {name, self.title}:
             error = TryAgain(
                 f"'{self.transaction.command}' was not executed: this release has another type "
                 f"for {self.title}[{name!r}], which it can store once all nodes run it"
             )
             raise self.transaction.deferred(error)
+
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
         self.edits += 1
@@ -542,7 +616,11 @@ class StoreView:
             self.follower.note_change(name)
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
-        """Like `ValueType.keep`, with constraints. Raises a CommandError that names the item."""
+        """Check a value against its type and constraints, and return it encoded.
+
+        `before` is the stored value from which it was decoded, if any. Raises a CommandError that
+        names the item.
+        """
         try:
             if self.overlay is None:
                 return self._encode(form, value, before)
@@ -560,25 +638,33 @@ class StoreView:
         return form.keep(value, before, self.transaction.is_write)
 
     def _kept_on_stage(self, form: ValueType, name: str, value: Any, before: Any) -> Any:
-        """Encode a value together with what only other releases can read of it."""
+        """Encode a value, and carry over the parts that only other releases can read."""
         if form.has_records and before is None and name not in self.removed:
             self._note_replaced(form, name)
+
         stored: Any = None
         if not (form.has_records and self.transaction.has_unknown):
             stored = self._encode(form, value, before)
-        # After `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
+
+        # This is no `else`, because encoding can set `has_unknown`. After
+        # `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
         if form.has_records and self.transaction.has_unknown:
             place = (self.title, name)
             is_new = name in self.removed
             is_legacy = not self.transaction.rules.has_exact_values
             stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
             stored = self._without_dropped(form, stored)
-        elif form.has_open_models:  # to them, a dropped field is an extra and not an unknown one
+        elif form.has_open_models:
+            # A model that allows extra fields keeps a dropped one without reporting it as unknown.
             stored = self._without_dropped(form, stored)
+
         if type(stored) is bytes and len(stored) >= LARGE_BYTES_MIN:
             old = self.found(name)
             if type(old) is bytes and len(old) < len(stored):
                 self.warn_growing(name, value)
+
+        # The command may have seen a fallback in place of a newer enum member. Unless it has
+        # changed that field, the stored member must stay.
         if form.has_fallbacks and before is not None and form.is_misread(before):
             before = self._without_dropped(form, before)
             return form.with_misread(stored, before, rewritten(form, before))
@@ -588,7 +674,7 @@ class StoreView:
         return without_dropped(form, stored) if self.may_drop else stored
 
     def warn_growing(self, name: str, value: Any) -> None:
-        """A write has made a large value larger."""
+        """Called when a write has made a large value larger. Subclasses warn about that."""
 
     def _note_replaced(self, form: ValueType, name: str) -> None:
         """Look for unknown fields in an item that the write replaces, and need not have fetched."""
@@ -599,6 +685,7 @@ class StoreView:
         stored = self.found(name)
         if stored is None:
             return
+
         notes.has_unknown = False
         try:
             form.fetch(stored, notes)
@@ -618,8 +705,11 @@ class StoreView:
                 self.changes[name] = stored
 
     def capture(self, captured: list[StoreChange]) -> None:
-        """Describe the changes for `take`, in which every changed item loses its expiry."""
+        """Append the command's changes to `captured`, in the form in which the log carries them."""
         changes = dict(self.changes)
+
+        # In that form, a changed item loses its deadline unless one is listed. So we list those of
+        # the items that were changed in place, and need not list None for a changed item.
         deadlines = {}
         if self.held and self.has_deadlines():
             for name in self.held:
@@ -631,17 +721,23 @@ class StoreView:
             for name in changes:
                 if deadlines.get(name, 0) is None:
                     del deadlines[name]
+
         removed: Collection[str] = NO_NAMES
         if self.removed:  # handed over, since `clear` may have put a million names there
             removed, self.removed = self.removed, set()
         captured.append(store_change(self.title, changes, deadlines, removed))
+
+        # A converted value that still waits in the spare store would hide the one written here.
         if self.conversion is not None and changes:
             captured.append(
                 store_change(self.conversion.spare.number, dict.fromkeys(changes), {}, ())
             )
 
     def take_cleared(self, kept: dict[str, Any]) -> None:
-        """Begin with changes from the log that remove all earlier items, and then set `kept`."""
+        """Prepare for `take`, if the log entry removes all items and then sets those in `kept`.
+
+        Flushing the store is fast, but the feed and blocked callers need each removed name.
+        """
         transaction = self.transaction
         flushes = transaction.rules.flushes_tables
         if not flushes or transaction.feed is not None or asked(transaction.tracker):
@@ -653,12 +749,12 @@ class StoreView:
                 derived.restart()
 
     def take(self, store: Store) -> None:
-        """Store changes that come from the log."""
+        """Store changes from the log, which the caller has put into `changes` and `deadlines`."""
         self._write(store)
         self._report()
 
     def put(self, store: Store) -> None:
-        """Store the changes of a command that has run on this node."""
+        """Store the changes of a write that every node runs, and add them to its digest."""
         self.transaction.outcome.add_items(self.title, self.changes, self.deadlines)
         self._write(store)
         if self.conversion is not None:
@@ -666,7 +762,7 @@ class StoreView:
         self._report()
 
     def _write(self, store: Store) -> None:
-        """Replaced items lose their expiry; items changed in place keep it."""
+        """Change the store. Replaced items lose their expiry; items changed in place keep it."""
         data = self.data
         ends = self.ends
         for name, stored in self.changes.items():
@@ -680,6 +776,7 @@ class StoreView:
                 data[name] = stored
                 if ends and name in ends and name not in self.deadlines:
                     del ends[name]
+
         if self.deadlines:
             for name, deadline in self.deadlines.items():
                 if deadline is None:

@@ -18,13 +18,19 @@ from pyraft_fast.machines._state.overlay import Overlay
 
 logger = get_logger(__name__)
 
-END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
-READ_NAMES: Final = 1 << 14  # hashed at a time
-CACHED_ITEMS: Final = 64  # that can be prefetched together
+# These two are for conversions of tables. Their progress runs from 0 to END, which in old logs is a
+# cursor through the hashes of the names. READ_NAMES of those are hashed at a time.
+END: Final = 1 << 32
+READ_NAMES: Final = 1 << 14
+CACHED_ITEMS: Final = 64  # items that are prefetched into the CPU's cache together
 
 
 class View:
-    """Base of views. `table` is the StoredDict that it follows."""
+    """A structure that is derived from the StoredDict `table`, and follows its changes.
+
+    It is stopped at first, is built in short steps after `start`, and is then kept up to date by
+    `update`. A subclass implements `_clear` and `_refresh`, and calls `_complete` before a lookup.
+    """
 
     def __init__(self, table: Any) -> None:
         self.table = table
@@ -71,13 +77,15 @@ class View:
                 jobs.add(self._step)
 
     def restart(self) -> None:
-        """The table has been emptied."""
+        """Start over because the table has been emptied. A stopped view stays stopped."""
         if self._is_started:
             self.stop()
             self.start()
 
     def _all_steps(self, missed: set[str]) -> Iterator[None]:
+        """Build the view, and then catch up with the items that have changed meanwhile."""
         yield from self._build([*dict.keys(self.table.data)])
+        # From now on `update` applies changes at once, so `missed` can only shrink.
         self._missed = None
         while missed:
             self._refresh(
@@ -93,6 +101,7 @@ class View:
         self.table.store.background_jobs.indexing.pop(self, None)
 
     def _step(self) -> bool:
+        """Do one step of the build, and return whether more are left."""
         collects = gc.isenabled()
         gc.disable()  # or full collections would take a third of the time
         try:
@@ -107,14 +116,18 @@ class View:
         return self._steps is not None
 
     def update(self, names: Iterable[str]) -> None:
-        """These items have changed in the store."""
+        """Follow a change to these items in the store, or note them for the end of the build."""
         if self._missed is not None:
             self._missed.update(names)
         elif self._is_started:
             self._refresh(dict.fromkeys(names))
 
     def _complete(self) -> None:
-        """Build what is missing. A read gets TryAgain if that would stall the node."""
+        """Finish the build now, because the running command needs the view.
+
+        A read of a large table gets TryAgain instead of stalling the node, provided that the node
+        runs background jobs which will finish it.
+        """
         table = self.table
         table.check_size()
         if not self._is_started or self._steps is not None:
@@ -130,13 +143,19 @@ class View:
 
 
 class Spellings(View):
-    """Finds an item by an equal key that is written differently, such as 10.5 and 10.50."""
+    """Finds an item by an equal key that is written differently, such as 10.5 and 10.50.
+
+    As Decimals, those are one key to a dict, but two names to a store. All spellings of a key share
+    a *canonical* name, and this view maps that to the names which are in use.
+    """
 
     def __init__(self, table: Any) -> None:
         super().__init__(table)
-        self._names: dict[str, tuple[str, ...]] = {}  # by canonical name, where they differ from it
-        self.asked: dict[str, set[str]] = {}  # the same for keys that the running command used
-        self._in_flight: dict[str, set[str]] = {}  # and for those that the stage has set
+        # Spellings by canonical name, for the store, the running command and the changes in flight.
+        # The first leaves out the canonical spelling itself, which `find` always tries.
+        self._names: dict[str, tuple[str, ...]] = {}
+        self.asked: dict[str, set[str]] = {}
+        self._in_flight: dict[str, set[str]] = {}
         self._unseen: set[str] | None = None  # see `Overlay.follow`
         self._has_warned = False
 
@@ -144,7 +163,7 @@ class Spellings(View):
         self._names = {}
 
     def _canonical(self, name: str) -> str | None:
-        """None for a key that no other key equals, such as a NaN of an earlier release."""
+        """Return a key's canonical name, or None if it has none, as for a stored NaN."""
         try:
             canonical: str = self.table.names.canonical(self.table.key_of(name))
         except Exception:
@@ -157,6 +176,7 @@ class Spellings(View):
         if unseen is None or not overlay.is_followed(self, unseen):
             self._in_flight = {}
             unseen = self._unseen = overlay.follow(self)
+
         for name in unseen:
             canonical = self._canonical(name)
             if canonical is None:
@@ -180,6 +200,7 @@ class Spellings(View):
             stored = tuple([one for one in known if one in table.data])
             if stored:
                 self._names[canonical] = stored
+
             if len(stored) + (canonical in table.data) > 1 and not self._has_warned:
                 self._has_warned = True
                 logger.warning(
@@ -196,6 +217,7 @@ class Spellings(View):
         self._complete()
         if table.transaction.looks is not None:  # the item may arrive in any spelling
             table.transaction.looks.append(table.key)
+
         asked = self.asked.setdefault(canonical, {canonical})
         asked.add(name)
         if table.overlay is not None and table.overlay.items:
