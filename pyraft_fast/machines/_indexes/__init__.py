@@ -1,1 +1,32 @@
-"""Ordered indexes over a machine's dicts."""
+"""Ordered indexes over a machine's dicts, such as `by_price = Index("seats", "price")`.
+
+An index is a sorted set of *entries*. An entry is a byte string that sorts as the item's indexed
+fields do, and ends with the item's *name*, the string under which its dict (or *table*) stores it:
+
+    seats["a1"] = Seat(price=950)    ──►    sort key of 950 | "a1"
+
+The part for the fields is the entry's *prefix*. So a query is a range of bytes, and need not decode
+the items outside it. Entries with a None among their fields begin with the byte TOP, which puts
+them in a second sequence behind all others. `_native._index` has the exact format.
+
+    index          the public `Index`
+    query          turns bounds into a range, and reads it
+    indexer        keeps the entries of all indexes of one table up to date
+    entries        which fields an index takes from a value; cursors
+    properties     fields that the program computes
+    layers         a sorted set with some changes laid over it
+    own_changes    the layer for the running command
+
+Indexes are neither replicated nor saved. Each node builds its own from the stored values, and their
+threads are those of `_state`. A query must agree with a loop over the dict at the same moment:
+
+- The stored entries hold only committed data. On top, a write sees the changes *in flight*, which
+  the leader's write pipeline has computed but not yet applied, and then its own.
+- An item that is *due* has expired, but keeps its entries until the log removes it. Queries skip
+  it.
+- An item whose indexed fields only another release can read is a *gap*. A query that might include
+  it raises TryAgain, and does not leave it out.
+
+A write that a plain handler calls, or that is in an old log, runs on every node. It must behave
+alike on all releases, so newer checks wait for the cluster's level (`transaction.rules`).
+"""

@@ -1,4 +1,12 @@
-"""The entries of an index: what it takes from an item. `_native._index` describes their bytes."""
+"""Works out from a value's type how an index makes its entries.
+
+`Index("users", "address.city", "age")` has a `Layout` with two `Column`s. Each follows its path
+through the type's codecs, so a field that is missing or has no order is refused before any data
+exist. The layout then tells `_native._index` how to get from a value to its sort keys.
+
+This module also builds the codecs that decode only the indexed fields (`projection`), and writes
+the cursors of pages.
+"""
 
 from __future__ import annotations
 
@@ -37,10 +45,13 @@ from pyraft_fast.machines._values.value_type import ValueType
 NONE: Final = sort_key(None)
 BY_KEY: Final = ("@key",)  # the fields of an index without columns, in which only the keys count
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
-ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})  # as they are
+# Values of these classes have a sort key without any conversion.
+ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})
 # As text, "10" comes before "9".
 NUMERALS: Final = (Number, IPv4Address, IPv4Network, IPv6Address, IPv6Network)
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
+# For each kind of field, a value as `comparable` would give it. The first byte of its sort key is
+# the one that a bound for that field must have.
 EXAMPLES: Final[dict[type, Any]] = {
     **dict.fromkeys((int, bool, kinds.DecimalType, kinds.UUIDType), 0),
     **dict.fromkeys((kinds.DateTimeType, kinds.TimeDeltaType), timedelta()),
@@ -54,21 +65,30 @@ class InvalidCursor(CommandError):
 
 
 class Column:
-    """One indexed field, such as "address.city". Raises TypeError if it has no order."""
+    """One indexed field, such as "address.city". Raises TypeError if it has no order.
+
+    The path may lead through one collection, and `split` counts the names up to there. For
+    "lines.sku", where `lines` is a list, it is 1. Without a collection it is None.
+    """
 
     def __init__(self, codec: Codec, title: str, field: str) -> None:
         self.path = tuple(field.split(".")) if field else ()
         self.has_property = False
+
+        # In a union, all alternatives that have the field must agree on its kind.
         leaves = [*self._leaves(codec, 0, None)]
         found = {(kind, split) for leaf, split in leaves for kind in _kinds(leaf)}
         if not found:
             raise TypeError(f"{title} has no field {field!r}, and no such property")
-        (kind, self.split), *others = found  # the collection comes after `split` names
+        (kind, self.split), *others = found
         if others or kind is kinds.AnyType:
             raise TypeError(
                 f"{field or title} cannot be ordered: index a field with one simple type, "
                 "such as a number, a string or a date, or a list of these"
             )
+
+        # A foreign class is one that msgspec does not know, such as a type of pydantic. Unless it
+        # is an int, we can sort only its text.
         self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, Custom)), None)
         is_number = self._foreign is not None and _is_integer(self._foreign)
         self.is_sorted_as_text = self._foreign is not None and not is_number
@@ -77,18 +97,20 @@ class Column:
                 "an index sorts this class of times as text, which is not the order of their "
                 "instants. Declare datetime itself, or index a property that returns .timestamp()"
             )
-        # A value that such a field cannot read, like a newer member, equals none that it can.
+
+        # A label is an enum, a literal or a str. An unreadable one, like a newer enum member,
+        # equals no readable one. So a query for one value need not worry about such an item.
         is_top_level = len(self.path) <= 1 and self.split is None and not self.has_property
         self.is_label = is_top_level and all(_is_label(leaf) for leaf, _ in leaves)
         self.example = 0 if is_number else EXAMPLES.get(kind, "")  # of a comparable value
-        self.kept = ORDERED if self._foreign is None else frozenset()  # need no conversion
+        self.kept = ORDERED if self._foreign is None else frozenset()  # these need no conversion
         # Gives a value in a type that has a sort key, or None if it has no place in the order.
         self.comparable = comparable if self._foreign is None else self._comparable
 
     def _leaves(
         self, codec: Codec, at: int, split: int | None
     ) -> Iterator[tuple[Codec, int | None]]:
-        """The types that the path may lead to, and after how many names it enters a collection."""
+        """Yield each type that the path may lead to from its name number `at`, with its `split`."""
         for member in getattr(codec, "members", [codec]):
             if isinstance(member, ItemsCodec) and split is None:
                 yield from self._leaves(member.item, at, at)
@@ -131,7 +153,7 @@ def fields_of_bound(bound: Any) -> tuple[Any, ...]:
 
 
 def count_equal(low: Any, high: Any) -> int:
-    """For how many leading fields two bounds allow only one value."""
+    """Count the leading fields in which two bounds agree: 1 for ("ann", 3) and ("ann", 9)."""
     count = 0
     for first, last in zip(fields_of_bound(low), fields_of_bound(high), strict=False):
         if first != last:
@@ -160,7 +182,7 @@ def _kinds(codec: Codec) -> Iterator[type]:
 
 
 class Projected(Codec):
-    """Reads each alternative of a union in part."""
+    """The `projection` of a union, which projects whichever alternative the data hold."""
 
     def __init__(self, choice: Choice, paths: list[tuple[str, ...]]) -> None:
         super().__init__()
@@ -173,7 +195,7 @@ class Projected(Codec):
 
 def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
     """A codec that reads only these fields, into dicts. The others may be large, or unreadable."""
-    if not all(paths):
+    if not all(paths):  # an empty path asks for the whole value
         return codec
     if type(codec) is ItemsCodec:
         return ItemsCodec(list, projection(codec.item, paths))
@@ -181,6 +203,7 @@ def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
         return Projected(codec, paths)
     if not isinstance(codec, RecordCodec) or codec.is_array:
         return codec
+
     rests = {
         field.name: [path[1:] for path in paths if path[0] == field.name]
         for field, _ in codec.fields
@@ -197,7 +220,13 @@ def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
 
 
 def watched_fields(paths: list[tuple[tuple[str, ...], int]]) -> dict[str, Any] | None:
-    """Paths, each with the bit of its index, as the tree that a `FieldWatch` takes."""
+    """Merge paths, each with the bit of its index, into the tree that a `FieldWatch` takes.
+
+    "address.city" with bit 1 and "address.zip" with bit 2 give the following, in which None stands
+    for a whole value:
+
+        {"address": (3, {"city": (1, None), "zip": (2, None)})}
+    """
     if not all(path for path, _ in paths):
         return None
     fields = {}
@@ -208,11 +237,11 @@ def watched_fields(paths: list[tuple[tuple[str, ...], int]]) -> dict[str, Any] |
 
 
 class Gap(NamedTuple):
-    """What is known of the place of an item that this release cannot read in full."""
+    """The known part of the position of an item that this release cannot read in full."""
 
     prefix: bytes  # the sort keys of the fields before the first unknown one
     known_fields: int
-    is_label: bool  # see `Column`; of the field that follows those
+    is_label: bool  # `Column.is_label` of the first unknown field
 
 
 class Layout:
@@ -231,22 +260,31 @@ class Layout:
         many = [column for column in self.columns if column.split is not None]
         if len(many) > 1:
             raise TypeError("an index can cover the elements of only one list")
+
         self.is_by_key = fields == BY_KEY
+        # The columns with which bounds are compared, and the first byte of each one's sort keys.
         self.queried = _key_columns(names) if self.is_by_key and names else self.columns
         self.kinds = bytes(sort_key(column.example)[0] for column in self.queried)
         self.plain_names = _plain_names(form.codec, self.columns)
+
+        # The arguments for `_native._index`. A column's step has its path, whether that starts at
+        # an element of the list, its conversion, and the classes that need none.
         self.list_path = many[0].path[: many[0].split] if many else None
         self.steps = [
             (column.path[column.split :], column in many, column.comparable, column.kept)
             for column in self.columns
         ]
         self.prefixes = partial(prefixes, self.steps, self.list_path)
+
         self.has_text_order = any(column.is_sorted_as_text for column in self.columns)
         self.title = " and ".join(fields) or "value"
         self.sorted_by = "its keys" if self.is_by_key else " and ".join(fields) or "its values"
 
     def fields_in(self, entry: bytes, value: Any) -> list[Any]:
-        """The comparable fields of the entry that an item has."""
+        """Return the field values from which `entry` was made, for a cursor.
+
+        An item has one entry for each element of an indexed list, so we first find the element.
+        """
         for element in [None] if self.list_path is None else follow(value, self.list_path):
             key = fields_key(self.steps, value, element)
             if key is not None and entry.startswith(key.removeprefix(TOP)):
@@ -257,7 +295,10 @@ class Layout:
         ]
 
     def gap_of(self, part: Any) -> Gap | None:
-        """Where an item belongs, if its indexed `part` has `...` for a field of this index."""
+        """Return an unreadable item's `Gap`, or None if all fields of this index are readable.
+
+        `part` has the item's indexed fields, with `...` for each that could not be decoded.
+        """
         if type(part) is not dict:
             return Gap(b"", 0, is_label=False)
         unknown = [
@@ -267,6 +308,7 @@ class Layout:
         ]
         if not unknown:
             return None
+
         keys = []
         for column in self.columns:
             if column is unknown[0] or column.split is not None:
@@ -284,7 +326,10 @@ class Layout:
 
 
 def _plain_names(codec: Codec, columns: list[Column]) -> tuple[bytes, ...] | None:
-    """The columns' encoded names, if all are fields of a record that take an int or a str."""
+    """The columns' encoded names, if all are fields of a record that take an int or a str.
+
+    The sort keys of such fields can be cut from the stored bytes, without decoding them.
+    """
     if not isinstance(codec, RecordCodec) or codec.is_array:
         return None
     names: dict[tuple[str, ...], bytes] = {

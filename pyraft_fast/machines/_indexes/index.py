@@ -1,4 +1,8 @@
-"""Ordered indexes over the tables of a machine: their declaration, and their queries."""
+"""Ordered indexes over the tables of a machine: their declaration, and their queries.
+
+The `Index` in a class body is only a declaration. For each node's machine, `Index.over` makes a
+copy that is bound to that node's table. Its methods each build one `Query`, which does the work.
+"""
 
 from __future__ import annotations
 
@@ -92,13 +96,17 @@ class Index(Generic[V]):
         equal = self._equal + (fields if isinstance(fields, tuple) else (fields,))
         if len(equal) > self._order.field_count:
             raise TypeError(f"{self._order.entries.name} has fewer fields than this subscript")
+
+        # A shallow copy, which bypasses `__init__` and our `__setattr__`.
         selected: Index[V] = Index.__new__(Index)
         attributes = selected.__dict__
         attributes.update(self.__dict__)
         attributes["_equal"] = equal
         return selected
 
-    if TYPE_CHECKING:  # which would take the methods below for permission
+    # These methods exist only to raise helpful errors. A type checker must not see them, or it
+    # would accept a loop over an index.
+    if TYPE_CHECKING:
         __iter__ = None
     else:
 
@@ -189,6 +197,7 @@ class Index(Generic[V]):
             fields_left = self._order.fields_for_get() - len(self._equal)
             if not 0 < len(value) <= fields_left or any(field is None for field in value):
                 return None
+        # To a query, None means "no bound". That is why it had to be ruled out above.
         bound = None if value is ... else value
         matches: list[V] = self._query(bound, bound).values(False, 1, 0)
         return matches[0] if matches else None
@@ -224,7 +233,7 @@ class Index(Generic[V]):
         reverse: bool = False,
         where: Where[V] = None,
     ) -> Page[tuple[Any, V]]:
-        """The same with pairs of key and value."""
+        """Like `page`, with pairs of key and value."""
         query = self._query(low, high)
         return Page(*query.page(query.item, after, limit, reverse, where))
 
@@ -246,14 +255,17 @@ class Index(Generic[V]):
             raise ConfigError(f"{where}: {error}") from None
 
     def over(self, table: StoredDict, name: str = "") -> Index[V]:
-        """This index for the table of one node."""
+        """Return a copy of this declaration that is bound to one node's table."""
         bound: Index[V] = Index(self.table, *self.fields, unique=self.unique)
         bound._order = Order(table, self.fields, self.unique, name)
         return bound
 
 
 class Order:
-    """One index over the table of one node. The indexes of a table share their `Indexer`."""
+    """Connects a bound `Index`, and all its subscripts, to its entries on one node.
+
+    The indexes of a table share their `Indexer`, so that a changed item is decoded only once.
+    """
 
     def __init__(
         self, table: StoredDict, fields: tuple[str, ...], unique: bool = False, name: str = ""
@@ -264,7 +276,7 @@ class Order:
         self.indexer.add(self.entries)
         self.field_count = len(self.entries.layout.queried) or 1
         self.has_text_order = self.entries.layout.has_text_order
-        self._warnings: set[tuple[str, str]] = set()  # with their commands
+        self._warnings: set[tuple[str, str]] = set()  # the (command, text) pairs that were logged
 
     @property
     def is_replayed(self) -> bool:
@@ -272,7 +284,10 @@ class Order:
         return self.indexer.is_replayed()
 
     def fields_for_get(self) -> int:
-        """Before key ranges, `get((1, 2))` found nothing in an index by key, instead of raising."""
+        """Return the length of the longest tuple for which `Index.get` runs a query.
+
+        At levels without key ranges, `get((1, 2))` on an index by key must give None, not raise.
+        """
         if self.entries.layout.is_by_key and not self.indexer.has_key_ranges():
             return 1
         return self.field_count
@@ -313,7 +328,10 @@ class Order:
                     self._warn(f"asks for a range, but {problem}")
 
     def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
-        """The names within the bounds. This and the next four methods date from release 0.3."""
+        """Return the names of the items within the bounds.
+
+        This and the next four methods stay because release 0.3 offers them.
+        """
         return Query(self.indexer, self.entries, low, high, ()).names(reverse, limit, 0)
 
     def count(self, low: Any, high: Any) -> int:
@@ -321,15 +339,15 @@ class Order:
         return Query(self.indexer, self.entries, low, high, ()).count()
 
     def start(self) -> None:
-        """See `View`."""
+        """Begin to build the table's indexes."""
         self.indexer.start()
 
     def stop(self) -> None:
-        """See `View`."""
+        """Empty the table's indexes, and stop following it."""
         self.indexer.stop()
 
     def update(self, names: Iterable[str]) -> None:
-        """See `View`."""
+        """Follow a change to these items in the store."""
         self.indexer.update(names)
 
     def duplicates(self) -> Iterator[tuple[Any, Any]]:

@@ -1,4 +1,18 @@
-"""Builds the indexes of a table from its stored bytes, and keeps them up to date."""
+"""Builds the indexes of a table from its stored bytes, and keeps them up to date.
+
+Every node does this for every changed item, so we decode as little as we can. In order of cost:
+
+- If the bytes of the indexed fields have not changed, the entries stay.
+- For a new record, the sort keys of int and str fields are cut straight from its bytes.
+- Otherwise we decode the item's *indexed part*: only the fields that some index uses.
+- A property may use any field, so it needs the whole value.
+
+To remove an item's old entries, we compute them again from its old stored value. Since None is a
+valid field, `...` stands for a part or field that is missing or unreadable.
+
+An unreadable item or a failing property must not keep a log entry from being applied. So we only
+note those here, and the commands that depend on them get the error.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +48,7 @@ from pyraft_fast.machines._values.value_type import noting
 logger = get_logger(__name__)
 
 PAGE_ENTRIES: Final = 64  # taken at a time, where some may be filtered out
-SAMPLE_STRIDE: Final = 64
+SAMPLE_STRIDE: Final = 64  # a build begins with every 64th item
 
 
 class Entries:
@@ -47,7 +61,7 @@ class Entries:
         self.sorted = SortedEntries()
         self.gaps: dict[str, Gap] = {}  # by name: the unreadable items that it lacks
         self.bit = 0  # stands for it in a `FieldWatch`
-        self.in_flight: Layer | None = None  # as the stage has last seen it
+        self.in_flight: Layer | None = None  # as of the write pipeline's last query
 
     def extend(self, entries: list[bytes]) -> None:
         """Add entries, as release 0.5 allowed."""
@@ -63,7 +77,7 @@ class Entries:
     def between(
         self, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
     ) -> Iterator[bytes]:
-        """All of them."""
+        """Yield all entries from `first` up to `end`."""
         return _all_between(self.sorted, first, end, reverse, has_none)
 
 
@@ -78,33 +92,38 @@ def _all_between(
 
 
 class Indexer(View):
-    """All indexes of one table."""
+    """Maintains all indexes of one table, and checks writes against the unique ones."""
 
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
         self.orders: list[Entries] = []
         self.sorts_keys = not table.has_texts  # rather than their names, so that 9 comes before 10
         self.is_ready = False  # `prepare` has nothing to do
-        self.watched_fields: dict[str, Any] | None = None  # see `FieldWatch`
-        self._layers: list[Layer] = []  # those of the indexes' changes in flight
+        self.watched_fields: dict[str, Any] | None = None  # the fields that `OwnChanges` watches
+        self._layers: list[Layer] = []  # the `in_flight` layers of the indexes
+
         self._projection: Codec = table.form.codec  # reads only the indexed fields
-        self._picked_names: tuple[bytes, ...] | None = None  # of those, encoded, for a record
+        self._picked_names: tuple[bytes, ...] | None = None  # their encoded names, for a record
         # The encoded names and the kinds of each index's columns; see `stored_fields_key`.
         self._plain_columns: list[tuple[Any, bytes]] = []
+        # The length of the keys, if they are tuples of ints. Those are sorted without decoding.
         self._integer_parts = len(table.plain_parts) if str not in table.plain_parts else 0
-        self._reads_all = False  # reading a whole value is the better way
+        self._reads_all = False  # whether to try the whole value before the projection
         self._notes = noting()
+
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
-        # The fields that could differ the next time, such as generated defaults and properties.
+        # The indexed parts that might come out differently if they were decoded again, as with a
+        # generated default or a property. Without them we could not find the entries to remove.
         self._kept: dict[str, Any] = {}
-        self._incomplete: set[str] = set()  # the items that lack such a default
+        self._incomplete: set[str] = set()  # the items that lack a generated default
         self._parts: dict[str, Codec] = {}  # each reads one indexed field of a record
         # The paths of all indexed fields, if one is a property.
         self._paths: list[tuple[str, ...]] = []
+
         # The errors of the properties that were evaluated last.
         self._failures: list[str] = []
         self._has_failed = False  # the item that was read last is unreadable
-        self._is_irregular = False  # the better way has failed for that item
+        self._is_irregular = False  # the first attempt to decode that item has failed
         self._has_warned = False
 
     def add(self, order: Entries) -> None:
@@ -112,6 +131,7 @@ class Indexer(View):
         order.bit = 1 << len(self.orders) % 64  # indexes may share a bit
         self.orders.append(order)
         self._plain_columns.append((order.layout.plain_names, order.layout.kinds))
+
         columns = [column for order in self.orders for column in order.layout.columns]
         paths = [column.path for column in columns]
         self._paths = paths if any(column.has_property for column in columns) else []
@@ -119,6 +139,7 @@ class Indexer(View):
             (column.path, index.bit) for index in self.orders for column in index.layout.columns
         ]
         self.watched_fields = None if self._paths else watched_fields(used)
+
         part = projection(self.table.form.codec, paths)
         self._projection = part
         self._picked_names = None
@@ -142,7 +163,11 @@ class Indexer(View):
         self._incomplete = set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
-        """A sample sort: the pages of a sample are the buckets, and each is sorted by itself."""
+        """Add these items with a sample sort, since one large sort would stall the node.
+
+        We first insert a sample. Its pages then serve as buckets, which collect the other entries
+        unsorted. Finally each step sorts one bucket.
+        """
         yield from super()._build(names[::SAMPLE_STRIDE])
         del names[::SAMPLE_STRIDE]
         for order in self.orders:
@@ -153,7 +178,7 @@ class Indexer(View):
                 yield
 
     def end_of(self, name: str) -> bytes:
-        """The part of an item's entries that follows its fields."""
+        """Return the end of an item's entries: its key's sort key, to break ties, and its name."""
         table = self.table
         try:
             if not self.sorts_keys:
@@ -164,22 +189,30 @@ class Indexer(View):
             return entry_end(b"", name)
 
     def indexed_part(self, value: Any) -> Any:
-        """A value with its indexed properties evaluated."""
+        """Return the indexed part of a decoded value. Errors of properties go to `_failures`."""
         self._failures.clear()
         if not self._paths:
             return value
-        with localcontext(self.table.transaction.decimals):  # a handler may change the thread's
+        # Use the commands' decimal context, since a handler may have changed that of the thread.
+        with localcontext(self.table.transaction.decimals):
             return evaluated(value, self._paths, self._failures)
 
     def indexed_part_of_copy(self, value: Any) -> Any:
-        """The same for a command's own object, which a property must not sort or fill."""
+        """Like `indexed_part`, for an object that the running command holds.
+
+        Properties get a copy. If one sorted a list in place, the write would store that change.
+        """
         if self._paths:
             with suppress(msgspec.ValidationError, TypeError, ValueError):  # it is not valid yet
                 value = self.table.form.fetch(self.table.form.keep(value))
         return self.indexed_part(value)
 
     def entries_of_object(self, order: Entries, name: str, value: Any) -> list[bytes]:
-        """The entries of a command's own object, which may hold what storing it would convert."""
+        """Return the entries of an object that the running command holds.
+
+        A field may have a class without a sort key, such as a number of numpy, which storing would
+        convert. In that case we encode the object, and index the result.
+        """
         try:
             return self.entries_from(order, name, self.indexed_part_of_copy(value))
         except TypeError:  # as for a number of numpy
@@ -189,15 +222,21 @@ class Indexer(View):
         return self.entries_from(order, name, part)
 
     def part_of_stored(self, name: str, stored: Any) -> Any:
-        """The indexed part of a stored value, or `...` if that cannot be read."""
+        """The indexed part of a stored value, or `...` if that cannot be read.
+
+        Whenever it decodes, it sets `_has_failed`, `_is_irregular` and `_notes` for `_refresh`.
+        """
         if self._kept and name in self._kept and self._indexed[name] is stored:
             return self._kept[name]
+
+        # Either way of decoding can fail where the other works. The projection fails if a default
+        # needs a field that it skips, and the whole value fails if any field is unreadable.
         self._notes.lacks_generated = self._has_failed = self._is_irregular = False
         try:
             return self._read(stored, self._reads_all)
-        except (Exception, SystemExit):  # such as a default that needs a field not read
+        except (Exception, SystemExit):
             self._is_irregular = True
-            self._has_failed = bool(self._paths)
+            self._has_failed = bool(self._paths)  # the projection cannot evaluate properties
         try:
             return self._read(stored, not self._reads_all)
         except (Exception, SystemExit):
@@ -211,7 +250,7 @@ class Indexer(View):
         return self._projection.read(source, self._notes)
 
     def _picked(self, stored: Any) -> bytes | None:
-        """A stored record without the fields that no index has. None if it is irregular."""
+        """Cut the indexed fields out of a stored record. Returns None if that cannot be done."""
         if self._picked_names is None or type(stored) is not bytes:
             return None
         return pick(stored, self._picked_names)
@@ -254,7 +293,10 @@ class Indexer(View):
         return self.entries_from(order, name, self.part_of_stored(name, stored))
 
     def _read_apart(self, stored: Any) -> Any:
-        """A newer member in `state` must not hide the item from a unique index on `invoice`."""
+        """Decode each indexed field by itself, with `...` for those that fail.
+
+        A newer enum member in `state` must not hide the item from a unique index on `invoice`.
+        """
         fields: dict[str, Any] = {}
         for name, part in self._parts.items():
             try:
@@ -279,16 +321,20 @@ class Indexer(View):
         return self._entries_of_stored(order, name, self._indexed.get(name))
 
     def staged(self, order: Entries) -> EntrySet:
-        """The entries of an index, with the changes in flight if the command runs on the stage."""
+        """Return the entries of an index, with the changes in flight if the command sees those."""
         overlay = self.table.overlay
         layer = order.in_flight
         if overlay is None or not overlay.items:
             return order.sorted
+
         if layer is None or not overlay.is_followed(order, layer.unseen):
             layer = order.in_flight = Layer(order.sorted)
             layer.unseen = overlay.follow(order)
             self._layers = [index.in_flight for index in self.orders if index.in_flight is not None]
-        unseen, layer.unseen = layer.unseen, set()  # if we are interrupted, the layer starts over
+
+        # Take the set away while we work. If a time limit interrupts us, `is_followed` fails the
+        # next time, and the half-updated layer is replaced.
+        unseen, layer.unseen = layer.unseen, set()
         for name in unseen:
             if name in overlay.items:
                 after = self._entries_of_stored(order, name, overlay.items[name])
@@ -300,20 +346,26 @@ class Indexer(View):
         return layer
 
     def _refresh(self, names: Collection[str]) -> None:
+        """Replace the entries of these items by those of the values that are now in the store."""
         indexed = self._indexed
         table = self.table
         notes = self._notes
         if len(names) > 2:
+            # Prefetch the items' slots in both dicts.
             warm_names(indexed, names)
             warm_names(table.data, names)
+
         for name in names:
             old = indexed.get(name)
             new = table.raw(name)
             if old is new:
                 continue
+
+            # A layer records how it differs from the stored entries, which are about to change.
             for layer in self._layers:
                 if name in layer.items:
                     layer.unseen.add(name)
+
             if old is None:
                 is_done = self._add_plain(name, new)
             else:
@@ -321,6 +373,7 @@ class Indexer(View):
             if is_done:
                 indexed[name] = new
                 continue
+
             before = after = ...
             if old is not None:
                 before = self.part_of_stored(name, old)
@@ -347,6 +400,7 @@ class Indexer(View):
                         name,
                         self._failures[0],
                     )
+
             end = self.end_of(name)
             for order in self.orders:
                 order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)
@@ -369,15 +423,19 @@ class Indexer(View):
         return transaction.rules.has_key_ranges or not transaction.is_replicated_write()
 
     def prepare(self, order: Entries) -> None:
-        """Make an index usable for the running command. Raises TryAgain."""
+        """Finish building the indexes. Raises TryAgain if the command cannot use this one."""
         table = self.table
         self._complete()
         self.is_ready = not self._incomplete and not any(other.gaps for other in self.orders)
+
+        # At old levels, one unreadable item fails every query. Fetching it raises the error.
         if order.gaps and self.is_replayed():
             has_property = any(column.has_property for column in order.layout.columns)
             if has_property or table.transaction.rules.computes_writes:
                 for name in order.gaps:
                     table.fetch(name)
+
+        # An item that lacks a generated default is sorted by a value that this node has made up.
         is_open = self._incomplete and table.is_incomplete and table.value_codec.has_generated
         if is_open and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
@@ -397,6 +455,7 @@ class Indexer(View):
                 self.table.fetch(name)  # raises, unless the command has replaced the item
 
     def check(self) -> None:
+        """Raise CommandError if the write makes an indexed property fail, or adds a duplicate."""
         if self._paths:
             for name, stored in self.table.changes.items():
                 # Items that failed before the index existed can still be edited.
@@ -406,6 +465,7 @@ class Indexer(View):
                     command = self.table.transaction.command
                     title = self.table.title
                     raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
+
         for order in self.orders:
             if order.is_unique:
                 self._check_unique(order)
@@ -418,6 +478,10 @@ class Indexer(View):
         return next(iter(self._failures), "")
 
     def _check_unique(self, order: Entries) -> None:
+        """Raise Duplicate if the write gives an item the same fields as another.
+
+        Only the final state counts, so a write may swap the values of two items.
+        """
         table = self.table
         changes = self.table.changes
         owners: dict[bytes, list[str]] = {}
@@ -430,6 +494,7 @@ class Indexer(View):
                         owners.setdefault(prefix, []).append(name)
         if not owners:
             return
+
         entries = self.staged(order)
         for prefix, names in owners.items():
             stayed = filter(table.was_there, names)

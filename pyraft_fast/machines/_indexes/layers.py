@@ -1,7 +1,15 @@
-"""Sorted entries that differ from others in a few items, without changing those.
+"""Shows uncommitted changes in an index, without changing or copying its stored entries.
 
-A write on the stage sees three levels: the stored entries, a layer with the changes in flight, and
-a layer with its own changes.
+A `Layer` lies over a sorted set. It hides the old entries of changed items, and adds their new
+ones. Here the price of seat b goes from 20 to 40:
+
+    below     10|a   20|b   30|c
+    hidden           20|b
+    added                          40|b
+    result    10|a          30|c   40|b
+
+Layers stack. A write in the leader's pipeline sees the stored entries, a layer with the changes in
+flight, and a layer with its own changes.
 """
 
 from __future__ import annotations
@@ -15,7 +23,7 @@ RUN_ENTRIES_MIN: Final = 8  # a shorter run of hidden entries is filtered instea
 
 
 class EntrySet(Protocol):
-    """What `SortedEntries` and `Layer` have in common. A range excludes its `end`."""
+    """The interface of `SortedEntries` and `Layer`. A range excludes its `end`."""
 
     def __contains__(self, entry: bytes, /) -> bool:
         """Whether it has an entry."""
@@ -30,7 +38,10 @@ class EntrySet(Protocol):
 def take(
     entries: EntrySet, first: bytes, end: bytes, reverse: bool, limit: int, has_none: bool
 ) -> list[bytes]:
-    """Up to `limit` entries of a range. With `has_none`, it includes those with a None."""
+    """Up to `limit` entries of a range. With `has_none`, it includes those with a None.
+
+    Those are kept apart behind a leading TOP, which we remove to merge them into their places.
+    """
     found = entries.between(first, end, reverse, limit)
     if has_none and (more := entries.between(TOP + first, TOP + end, reverse, limit)):
         return sorted(found + [entry[1:] for entry in more], reverse=reverse)[:limit]
@@ -38,7 +49,10 @@ def take(
 
 
 def rest_of(first: bytes, end: bytes, reverse: bool, last: bytes) -> tuple[bytes, bytes]:
-    """The part of a range that follows the entry `last`."""
+    """The part of a range that follows the entry `last`.
+
+    Appending a zero byte gives the smallest string that is greater than `last`.
+    """
     return (first, last) if reverse else (last + b"\0", end)
 
 
@@ -47,7 +61,8 @@ class Layer:
 
     def __init__(self, below: EntrySet) -> None:
         self.below = below
-        self.items: dict[str, tuple[list[bytes], list[bytes]]] = {}  # the entries below, and here
+        # For each changed item, by name: its entries below, and its entries in this layer.
+        self.items: dict[str, tuple[list[bytes], list[bytes]]] = {}
         self.unseen: Any = set()  # the items that its owner has yet to bring up to date
         self._hidden = SortedEntries()  # all of these are below
         self._added = SortedEntries()  # none of these are
@@ -76,12 +91,12 @@ class Layer:
         return entry in self._added or (entry in self.below and entry not in self._hidden)
 
     def count(self, first: bytes, end: bytes) -> int:
-        """See `EntrySet`."""
+        """Return how many entries lie in a range."""
         count: int = self.below.count(first, end)
         return count - self._hidden.count(first, end) + self._added.count(first, end)
 
     def between(self, first: bytes, end: bytes, reverse: bool, limit: int) -> list[bytes]:
-        """See `EntrySet`."""
+        """Return up to `limit` entries of a range, from the lowest on or from the highest."""
         found = self._visible(first, end, reverse, limit)
         if self._added.size and (added := self._added.between(first, end, reverse, limit)):
             return sorted(found + added, reverse=reverse)[:limit]
@@ -91,6 +106,7 @@ class Layer:
         """The first entries below that are not hidden."""
         if not self._hidden.size:
             return self.below.between(first, end, reverse, limit)
+
         found: list[bytes] = []
         wanted = limit
         while True:
@@ -105,10 +121,12 @@ class Layer:
             wanted = max(limit - len(found), RUN_ENTRIES_MIN)
 
     def _skip_hidden(self, first: bytes, end: bytes, reverse: bool) -> tuple[bytes, bytes]:
-        """A range without the run of hidden entries at its start, such as a queue's taken jobs.
+        """Return the range without most of the run of hidden entries at its start.
 
-        If there are only 64 entries below up to the 64th hidden one, then all of them are hidden.
-        The steps double until that fails, and then halve.
+        A write that takes 10,000 jobs from a queue, one query at a time, would otherwise pass all
+        taken jobs in each query. Counting is faster: if there are only 64 entries below up to the
+        64th hidden one, then all of them are hidden. The steps double until that fails, and then
+        halve.
         """
         step, is_growing = RUN_ENTRIES_MIN, True
         while step >= RUN_ENTRIES_MIN:
@@ -121,4 +139,5 @@ class Layer:
         return first, end
 
     def _count_through(self, first: bytes, end: bytes, reverse: bool, last: bytes) -> int:
+        """Count the entries below, from where the scan starts up to and including `last`."""
         return self.below.count(last, end) if reverse else self.below.count(first, last + b"\0")

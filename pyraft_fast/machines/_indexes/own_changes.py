@@ -1,7 +1,13 @@
-"""The index entries of the running command's own changes to one table.
+"""Lets a command's queries see its own changes to a table.
 
-A query brings its index up to date with the items that have changed since the last query. The table
-reports those that are set or removed, and a `FieldWatch` finds those that are changed in place.
+After `order.state = "paid"`, `by_state["paid"]` must find that order, although nothing is stored
+yet. The changes are in the table: `held` has the objects that the command can change in place, and
+`changes` has encoded values, with None for a removed item. We turn them into a layer for each
+index.
+
+A loop may alternate changes and queries, so a query updates only the items that have changed since
+the last one. The table reports those that are set or removed. Nothing reports a change in place, so
+a `FieldWatch` looks for those.
 """
 
 from __future__ import annotations
@@ -18,18 +24,19 @@ HIDING_COST: Final = 4  # entries that a query can filter in the time that hidin
 
 
 class OwnLayer(Layer):
-    """The layer of one index.
+    """The running command's layer over one index.
 
-    To hide an item, we have to decode it. So one that is removed or has expired stays in the layer
-    for as long as filtering it out of the results is cheaper.
+    To hide an item, we have to decode it and compute its entries. So removed and expired items stay
+    visible at first. `Query` filters them out by name, and has them hidden once they get in its
+    way.
     """
 
     def __init__(self, below: EntrySet) -> None:
         Layer.__init__(self, below)
-        self.removed: set[str] = set()  # and not hidden yet
+        self.removed: set[str] = set()  # the removed items that are not hidden yet
         self.has_due = False  # expired items may not be hidden yet
-        self.filtered = 0  # entries that queries have looked at only because of those
-        self.filtered_max = 0  # before the next attempt to hide them
+        self.filtered = 0  # how many entries queries have looked at because of expired items
+        self.filtered_max = 0  # above this count, `hide_due` tries again
 
 
 class OwnChanges:
@@ -40,16 +47,18 @@ class OwnChanges:
         self._table = table = indexer.table
         self._layers: dict[Entries, OwnLayer] = {}
         self._changed = {*table.held, *table.changes}  # all items that may differ from below
-        self._unwatched = set(table.held)  # the items that may be other objects than we watch
+        self._unwatched = set(table.held)  # the items whose objects `watch` has yet to be given
         self.watch = FieldWatch(indexer.watched_fields, table.form.classes)
 
     def note_fetch(self, name: str, value: Any) -> None:
-        """The command gets a value that it can change in place."""
+        """Watch a value that the command has fetched, and can change in place."""
+        # `add` must know of our own reference in `remembered`, since it counts references. It
+        # returns True if an earlier object for this item had changed.
         if self.watch.add(name, value, id(value) in self._table.remembered):
             self._note_stale(name)
 
     def note_change(self, name: str) -> None:
-        """The command sets or removes an item, or takes that back."""
+        """Note that the command sets or removes an item, or that a savepoint rolls it back."""
         self._unwatched.add(name)
         self._note_stale(name)
 
@@ -59,7 +68,10 @@ class OwnChanges:
             layer.unseen.add(name)
 
     def layer_of(self, order: Entries, below: EntrySet) -> OwnLayer:
-        """An index's entries as the command sees them now. See `OwnLayer` for missing items."""
+        """Return the command's layer over an index, brought up to date.
+
+        The caller must still filter out removed and expired items, as `OwnLayer` explains.
+        """
         table = self._table
         for name in self._unwatched:
             self.watch.discard(name)
@@ -68,6 +80,7 @@ class OwnChanges:
         self._unwatched.clear()
         for name in self.watch.changed(order.bit):
             self._note_stale(name)
+
         layer = self._layers.get(order)
         if layer is None:
             layer = self._layers[order] = OwnLayer(below)
@@ -79,17 +92,21 @@ class OwnChanges:
         return layer
 
     def _update(self, order: Entries, layer: OwnLayer, name: str) -> None:
+        """Give an item the entries that match its present state in the command."""
         table, indexer = self._table, self._indexer
         layer.removed.discard(name)
         if name in table.held:
             self._put(order, layer, name, indexer.entries_of_object(order, name, table.held[name]))
             return
+
         if table.changes.get(name) is not None:
             part = indexer.part_of_stored(name, table.changes[name])
         elif name not in table.changes and table.was_there(name):  # a change was taken back
             layer.drop(name)
             return
         elif name in layer.items or name not in table.changes:
+            # The item is gone. We hide it now if we know its entries already, or if the command has
+            # not removed it, so that it does not belong in `removed`.
             part = ...
         else:
             layer.removed.add(name)
@@ -97,6 +114,7 @@ class OwnChanges:
         self._put(order, layer, name, indexer.entries_from(order, name, part))
 
     def _put(self, order: Entries, layer: OwnLayer, name: str, entries: list[bytes]) -> None:
+        """Set an item's entries in the layer. We decode its old value only as a last resort."""
         below = layer.below
         if name in layer.items:
             before = layer.items[name][0]
@@ -122,6 +140,9 @@ class OwnChanges:
         layer.filtered += filtered
         if layer.filtered <= layer.filtered_max:
             return
+
+        # An attempt may cost as much as the filtering has so far. Doubling the threshold keeps the
+        # sum of the failed attempts in proportion too.
         layer.filtered_max = 2 * layer.filtered
         names = table.due_names(layer.filtered // HIDING_COST)
         if names is not None:

@@ -1,7 +1,7 @@
-"""Properties of records as fields of an index.
+"""Lets an index sort by a property of a record, such as an order's computed `total`.
 
-They are the only code of a program that an index runs, and every node runs them. So each result is
-checked against the property's type, and an exception concerns only that one item.
+A property is the program's code, and every node runs it while it applies the log. So each result is
+checked against the property's return type, and an exception concerns only that one item.
 """
 
 from __future__ import annotations
@@ -31,7 +31,11 @@ def property_type(cls: Any, name: str) -> ValueType | None:
 
 
 def evaluated(value: Any, paths: list[tuple[str, ...]], failures: list[str]) -> Any:
-    """The parts of a value at these paths, in dicts. A property that fails gives `...`."""
+    """Return the fields and properties of a value at these paths, as nested dicts.
+
+    The path ("lines", "total") gives `{"lines": [{"total": 5}, {"total": 7}]}`. An empty path gives
+    the value itself. A property that fails gives `...`, and adds its error to `failures`.
+    """
     if value is None or value is ... or not all(paths):
         return value
     if type(value) in (list, tuple, set, frozenset, deque):
@@ -51,6 +55,7 @@ def _field(record: Any, name: str, failures: list[str]) -> Any:
         return follow(record, (name,))
     try:
         result = getattr(cls, name).fget(record)
+        # Encoding and decoding checks the result, and converts it like a stored field.
         return None if result is None else form.fetch(form.keep(result))
     except (Exception, SystemExit) as error:
         failures.append(f"{cls.__name__}.{name} failed: {type(error).__name__}: {text_of(error)}")

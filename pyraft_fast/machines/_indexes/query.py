@@ -1,4 +1,13 @@
-"""One query of an index: its range, and the entries in it as the running command sees them."""
+"""One query of an index: its range, and the entries in it as the running command sees them.
+
+For an index over owner and price, `by_owner["ann"].values(low=10, high=20)` reads the range
+
+    from     sort_key("ann") + sort_key(10)
+    up to    sort_key("ann") + sort_key(20) + TOP
+
+TOP is greater than whatever follows in an entry, which makes `high` inclusive. A `Query` lives for
+one call, so the layers that its constructor picks are up to date.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +45,13 @@ class Query:
         self._indexer = indexer
         self._order = order
         self._table = indexer.table
-        # The field has a type in the .pxd.
+        # Reading it back from the field gives the variable its C type.
         table = self._table
         table.walk()
         if not self._indexer.is_ready or table.transaction.walk_max:
             indexer.prepare(order)
+
+        # Only a subscript finds the items that have a None.
         self._has_none = bool(equal)
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
@@ -49,6 +60,8 @@ class Query:
         self._set_range(low, high, equal)
         if order.gaps:
             indexer.check_gaps(order, self._first, self._end, len(equal) + count_equal(low, high))
+
+        # The command's own changes come on top: a whole new dict, or changes to single items.
         assignments = table.transaction.assignments
         if assignments is not None and assignments.value_of(table) is not table:
             self._use_assigned(assignments.value_of(table))
@@ -59,6 +72,7 @@ class Query:
             self._source = self._layer = own.layer_of(order, self._source)
 
     def _set_range(self, low: Any, high: Any, equal: tuple[Any, ...]) -> None:
+        """Set `_first` and `_end`. Raises TypeError for a bound that does not fit its field."""
         first = self._bound(equal, low)
         last = first if high is low else self._bound(equal, high)
         if first is None or last is None:
@@ -66,16 +80,20 @@ class Query:
                 fields = self._order.layout.sorted_by
                 raise TypeError(f"the bound of an index over {fields} has another type")
             first, last = first or b"", last or b""
+
         if self._table.has_texts and self._order.layout.is_by_key:
             self._set_name_range(equal or fields_of_bound(low), equal or fields_of_bound(high))
             return
-        if last.startswith(first):  # None sorts first, but "due until noon" does not mean "never"
+
+        # None sorts first, but "due until noon" must not include "never due". So if only `high` has
+        # the next field, we start at the byte for that field's kind, which comes after None.
+        if last.startswith(first):
             first = last[: len(first) + 1]
         self._first = first
         self._end = last + TOP
 
     def _set_name_range(self, low: tuple[Any, ...], high: tuple[Any, ...]) -> None:
-        """The entries for keys of type `str` have no sort key, since their names are in order."""
+        """Set the range of an index by `str` keys, whose entries are names without a sort key."""
         if low == (None,):  # a subscript that equals no key
             self._first = self._end = b""
             return
@@ -94,6 +112,7 @@ class Query:
         parts = equal + (tuple(bound) if isinstance(bound, tuple) else (bound,))
         if layout.is_by_key and parts != (None,):
             self._check_key_range()
+
         for at in range(len(parts)):
             part = parts[at]
             if at == len(columns) or (part is None and at >= len(equal)):
@@ -150,7 +169,10 @@ class Query:
         return standard(bound)
 
     def _use_assigned(self, assigned: Any) -> None:
-        """Sort the items of an ordinary dict. It reports no changes, so each query does that."""
+        """Index the dict that the command has assigned, as in `self.seats = {...}`.
+
+        An ordinary dict reports no changes, so each query sorts all of its items again.
+        """
         indexer = self._indexer
         entries = SortedEntries()
         self._assigned = {self._table.name_of(key): value for key, value in assigned.items()}
@@ -175,6 +197,7 @@ class Query:
             raise ValueError(f"a limit cannot be negative, as {limit} is")
         if offset < 0:
             raise ValueError(f"an offset cannot be negative, as {offset} is")
+
         if offset:
             offset = min(offset, sys.maxsize)  # compiled code slices with C's integers
             entries = self._entries(reverse, min(limit + offset, sys.maxsize))[offset:]
@@ -183,21 +206,22 @@ class Query:
         return [name_in(entry) for entry in entries]
 
     def values(self, reverse: bool, limit: int | None, offset: int) -> list[Any]:
-        """The values of those items."""
+        """Like `names`, but return the items' values."""
         return [self.fetch(name) for name in self.names(reverse, limit, offset)]
 
     def keys(self, reverse: bool, limit: int | None, offset: int) -> list[Any]:
-        """The keys of those items."""
+        """Like `names`, but return the items' keys."""
         return [self._table.key_of(name) for name in self.names(reverse, limit, offset)]
 
     def _entries(self, reverse: bool, limit: int) -> list[bytes]:
-        """The first entries of items that exist."""
+        """Return up to `limit` entries of the range, without those of removed or expired items."""
         own = self._own
         layer = self._layer
         first = self._first
         end = self._end
         if own is None or layer is None or not (layer.removed or layer.has_due):
             return take(self._source, first, end, reverse, limit, self._has_none)
+
         existing: list[bytes] = []
         wanted = limit
         while True:
@@ -222,6 +246,7 @@ class Query:
                 existing.append(entry)
             else:
                 due_count += 1
+
         for name in removed:
             own.hide_removed(self._order, layer, name)
         if due_count:
@@ -236,10 +261,10 @@ class Query:
             if layer.removed:
                 for name in list(layer.removed):
                     own.hide_removed(self._order, layer, name)
-                layer.removed = set()  # a set that is emptied keeps its size
+                layer.removed = set()  # an emptied set keeps its capacity, and is slow to walk
             if layer.has_due:
                 own.hide_due(self._order, layer, self._count_unfiltered())
-            if layer.has_due:
+            if layer.has_due:  # hiding them would cost more than filtering this range
                 return len(self._entries(False, sys.maxsize))
         return self._count_unfiltered()
 
@@ -257,7 +282,11 @@ class Query:
         reverse: bool,
         where: Callable[[Any], object] | None,
     ) -> tuple[list[Any], str | None]:
-        """The items that follow a cursor, and the next cursor. It names its item, so none tie."""
+        """Return the items that follow the cursor `after`, and the next cursor or None.
+
+        `get` makes a result from an item's name. A cursor has the fields and the name of the last
+        item that was scanned, so it marks an exact position even among items with equal fields.
+        """
         if limit < 1:
             raise CommandError(f"a page needs a limit of at least 1, not {limit}")
         if after:
@@ -265,8 +294,9 @@ class Query:
                 self._skip(read_cursor(after), reverse)
             except (TypeError, ValueError, ArithmeticError):
                 raise InvalidCursor(f"{after!r:.100} is not a cursor of this index") from None
+
         scanned_max = limit if where is None else max(limit, SCAN_ITEMS_MAX)
-        entries = self._entries(reverse, scanned_max + 1)
+        entries = self._entries(reverse, scanned_max + 1)  # one more shows if a page follows
         items = []
         for scanned, entry in enumerate(entries, 1):
             name = name_in(entry)
@@ -277,6 +307,7 @@ class Query:
         return items, None
 
     def _cursor(self, entry: bytes, name: str) -> str:
+        """Return the cursor for an entry, with the fields as the running command sees them."""
         indexer = self._indexer
         table = self._table
         is_own = self._layer is not None and name in self._layer.items
@@ -289,6 +320,7 @@ class Query:
         return write_cursor(self._order.layout.fields_in(entry, part), name)
 
     def _skip(self, cursor: list[Any], reverse: bool) -> None:
+        """Narrow the range to the entries that follow a cursor."""
         *fields, name = cursor
         entry = self._order.layout.place(fields) + self._indexer.end_of(name)
         if reverse:
