@@ -1,1 +1,16 @@
-"""The feed of a node's recent changes."""
+"""The change feed, from which `node.changes(Shop)` tells a program what happens to a machine.
+
+A *reader* first gets the machine's whole state, and then each item that is set or removed. Readers
+run in the program's threads and may be slow, while the serving thread must never wait for them. So
+that thread only keeps references to stored values, which are immutable, and readers decode them.
+
+    feed            the node's buffer of recent changes
+    frozen          a copy of the whole state, for a reader that starts or has fallen behind
+    dict_changes    narrows a reader to one dict, with its types
+
+The reader itself is `machines._changes.Changes`. It never misses a change in silence: after a gap
+it gets the whole state again.
+
+As in `_state`, a `StoreView` stands for one dict of a machine, or for all its other fields. Its
+*title* identifies it, and an item's *name* is the string under which its key is stored.
+"""

@@ -1,4 +1,8 @@
-"""The changes of one dict of a machine, with the types of its keys and values."""
+"""The changes of one dict of a machine, with the types of its keys and values.
+
+A machine's feed mixes all fields, so its keys and values are untyped. This is the filter behind
+`node.changes(Shop).of(lambda shop: shop.orders)`.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,8 @@ class DictChanges(Generic[K, V]):
         return next(filter(None, map(self._convert, self._changes)))
 
     def _convert(self, change: Any) -> DictChange[K, V] | None:
-        if change.field is None:
+        """Translate a `Change` of the machine, or return None if it concerns another field."""
+        if change.field is None:  # the whole state
             return DictChange(change.value[self._field], (), True, change.position)
         if change.field != self._field:
             return None

@@ -78,7 +78,10 @@ class StateCopy:
 
 
 class FeedListener(Protocol):
-    """Is told what the feed is told, in the thread that applies the log."""
+    """Hears of each change at once, in the thread that applies the log.
+
+    A shared node uses this to keep the copies in its other worker processes up to date.
+    """
 
     def changed(self, view: StoreView) -> None: ...
     def expired(self, view: StoreView, name: str) -> None: ...
@@ -92,12 +95,16 @@ class FeedReader(Protocol):
     number: int | None  # of its next change; None while it waits for the whole state
 
 
-NEVER: Final = (-1, 0)
+NEVER: Final = (-1, 0)  # a position before all changes
 CHANGE_BYTES: Final = 256  # what a buffered change takes besides its value
 
 
 class Feed:
-    """One node's changes. Only the thread that applies the log adds to it."""
+    """One node's changes. Only the thread that applies the log adds to it.
+
+    Readers take no lock. They address a change by its *number*, which counts this feed's changes
+    and, unlike a `Position`, means nothing on another node.
+    """
 
     def __init__(self, transaction: MachineTransaction) -> None:
         self._transaction = transaction  # reports changes once there is a reader
@@ -106,15 +113,17 @@ class Feed:
         self.make_future: Callable[[Any], Future] = Future  # a test cluster has its own kind
         self.listener: FeedListener | None = None
         self.has_ended = False  # the node has stopped
+
         self.next = 0  # number of the next change
         self._first = 0  # number of the oldest buffered change
         self._records: dict[int, BufferedChange] = {}
         self._bytes = 0
         self._missing = NEVER  # entry and place of the newest change that may be missing
         self._entry = self._place = 0  # position of the newest change
+
         self._waiting: dict[Future, None] = {}
         self._readers: set[ref[FeedReader]] = set()
-        # Copies that readers still use, of parts that have not changed since; by title.
+        # Copies that readers still use, of stores that have not changed since; by title.
         self._frozen: WeakValueDictionary[str, FrozenItems] = WeakValueDictionary()
 
     # From the log
@@ -122,6 +131,7 @@ class Feed:
     def changed(self, view: StoreView) -> None:
         """Record the items that a command changed."""
         for name, stored in view.changes.items():
+            # VERSION is our own hidden field. In a dict, it is a key like any other.
             if name != VERSION or isinstance(view, StoredDict):
                 self._add(view, name, stored)
         if self.listener is not None:
@@ -136,8 +146,10 @@ class Feed:
         self._wake()
 
     def _add(self, view: StoreView, name: str, stored: Any) -> None:
+        """Buffer one change, and drop the oldest ones if the buffer is full."""
         if self._frozen:
             self._frozen.pop(view.title, None)
+
         entry = self._store.version
         if entry != self._entry:
             self._entry, self._place = entry, 0
@@ -145,11 +157,13 @@ class Feed:
         self._records[self.next] = BufferedChange(entry, self._place, view, name, stored)
         self._bytes += _size(stored)
         self.next += 1
+
         while len(self._records) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
             if self._readers and self._is_oldest_needed():
                 break
             oldest = self._records[self._first]
-            self._missing = oldest.entry, oldest.place  # first: a reader may look at any moment
+            # Mark the gap before making it, since a reader may call `find` at any moment.
+            self._missing = oldest.entry, oldest.place
             del self._records[self._first]
             self._first += 1
             self._bytes -= _size(oldest.stored)
@@ -190,13 +204,17 @@ class Feed:
         self.next += 1  # skip a number, so that every reader finds a gap
         self._first = self.next
         self._missing = self._store.version + 1, 0
+
         self.has_ended = False
         if self.listener is not None:
             self.listener.replaced()
         self._wake()
 
     def history(self) -> tuple[tuple[int, int], list[BufferedChange]]:
-        """The newest change that may be missing, and those after it. Call it between entries."""
+        """Return the position of the newest change that may be missing, and all changes after it.
+
+        This starts the buffering, so call it between two log entries.
+        """
         self._switch_on()
         return self._missing, list(self._records.values())
 
@@ -217,7 +235,7 @@ class Feed:
         self._wake_now()  # the serving thread may hang in a command
 
     def keep(self) -> None:
-        """Buffer changes as soon as the node starts."""
+        """Buffer changes from now on, even if there is no reader yet."""
         self._transaction.feed = self
         self._store.changes.has_feed = True
 
@@ -231,6 +249,8 @@ class Feed:
         fields = machine._fields
         tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
         if VERSION in fields.changes:
+            # This read has the state in its own version only as uncommitted changes, which a copy
+            # of the stores would lack.
             names = [name for name in fields.forms if fields.before(name) is not None]
             attributes = [field_of(fields, name) for name in names if name != VERSION]
             whole.values = {name: getattr(machine, name) for name in attributes}
@@ -261,6 +281,8 @@ class Feed:
         at = since.entry, since.place
         if self._transaction.feed is None or since.cluster != self.cluster():
             return None
+
+        # A binary search by hand, because the oldest records may vanish while it runs.
         low, high = self._first, self.next
         while low < high:
             middle = (low + high) // 2

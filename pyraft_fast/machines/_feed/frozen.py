@@ -1,4 +1,4 @@
-"""A point-in-time copy of one part of a machine's state, shared by the readers of its changes.
+"""A point-in-time copy of one store of a machine, shared by the readers of its changes.
 
 Stored values are immutable, so the serving thread only copies references to them. The expensive
 work, building dicts and decoding values, is done later in the readers' threads.
@@ -21,7 +21,7 @@ _DECODING: Final = threading.RLock()
 
 
 class FrozenItems:
-    """The items of a part as they are now. Create it in the serving thread, use it in any."""
+    """The items of a store as they are now. Create it in the serving thread, use it in any."""
 
     def __init__(self, view: StoreView) -> None:
         self.view = view
@@ -32,7 +32,8 @@ class FrozenItems:
         self._shared_values: list[Any] | None = None
 
     def _keys(self) -> Iterator[Any]:
-        # A generator, because a single call of dict() on lists would hold the interpreter lock.
+        # A generator lets other threads run between items. Given plain lists, `dict` would hold the
+        # interpreter lock until it had them all.
         view = self.view
         is_plain = not isinstance(view, StoredDict) or view.has_texts
         return (name if is_plain else key_of(view, name) for name in self._names)
@@ -45,7 +46,7 @@ class FrozenItems:
         return map(self._first_defaults.completed, map(self.view.form_of, self._names), values)
 
     def by_key(self) -> Mapping[Any, Any]:
-        """The values in their stored form."""
+        """Return the stored values by their decoded keys. All callers share the result."""
         with _DECODING:
             if self._by_key is None:
                 self._by_key = dict(zip(self._keys(), self._values(), strict=True))
@@ -66,7 +67,7 @@ class LazyItems(Mapping[Any, Any]):
     """A read-only view of frozen items. Every access decodes a fresh copy of the value."""
 
     def __init__(self, view: StoredDict, frozen: FrozenItems) -> None:
-        self._frozen = frozen  # keeps it available to other readers
+        self._frozen = frozen  # the feed shares the copy only while somebody refers to it
         self._stored = frozen.by_key()
         self._fetch = view.form.fetch
 
