@@ -38,5 +38,22 @@ The other modules
 -----------------
 A `Release` is one class, a `Lineage` all classes of one machine, and the `Registry` all machines of
 a node. `schema` and `description` describe a class for the catalog. On a node, all of this runs in
-the serving thread, under the data lock.
+the serving thread, under the data lock. The leader's *write pipeline*, which runs the writes of
+machines and logs their changes, also runs the switch.
+
+Terms
+-----
+- The class *in charge* is the one whose version the state has. It is *shared* once all nodes have
+  announced it, and *recorded* once the catalog describes it.
+- A *table* is a dict of a machine, and has its own store, with a *title* such as "shop.orders". The
+  other fields are *single values*, and share one store. An item's *name* is its key as stored.
+- A `Shape` is a parsed class, whose `steps` are its `@converts` functions. A `form` is a
+  `ValueType`, which decodes stored values with `fetch` and encodes them with `keep`.
+- A *path* names a part of the state, as in "orders[].price".
+- *Labels* say what stored data stand for, such as the 2 for the enum member PAID.
+- A *loss* is a message that says why a class would lose or misread stored data.
+- A *generated default* comes from a factory such as `uuid4`, so nobody may see it until it is
+  stored.
+- The *level* is the cluster's agreement on which behaviour of pyraft-fast itself applies. It has
+  nothing to do with the versions of a program's machines.
 """

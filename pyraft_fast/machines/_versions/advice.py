@@ -1,4 +1,9 @@
-"""Warnings and advice about a release. Nothing here decides what is stored or refused."""
+"""Warnings and advice about a release. Nothing here decides what is stored or refused.
+
+Some releases are safe for the data, but probably not what their author meant: a `migrate` that can
+never run, or a field that is gone while its data stay. A node logs `warnings` about those.
+`with_remedy` adds the fix to a refusal that `plan` or `result_checks` has decided on.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +42,7 @@ def warnings(lineage: Lineage) -> Iterator[str]:
             f"{name} has version {lineage.version}, whose class this program lacks. Make sure that "
             f"version {lineage.next.version} still has all of its converters and its `migrate`"
         )
+
     yield from stopped_timers(lineage)
     yield from misread_calls(lineage)
     if lineage.next:
@@ -79,7 +85,7 @@ def stopped_timers(lineage: Lineage) -> Iterator[str]:
 
 
 def misread_calls(lineage: Lineage) -> Iterator[str]:
-    """Warnings about a `since` for a version whose class is missing, and had other numbers."""
+    """Warn if `since` admits the stored version's callers, whose enums have other numbers."""
     if lineage.next is None:
         return
     for change in lineage.newest.misread_calls(lineage.entry):
@@ -108,15 +114,21 @@ def unconverted(release: Release) -> Iterator[str]:
 
 
 def with_remedy(loss: str, release: Release, field: str, stored: Type) -> str:
-    """Add what to write to the reason why a migration would leave a field unreadable."""
+    """Return `loss` together with the change to the program that would avoid it.
+
+    `stored` is the field's stored type. Some losses come with advice from `evolution`, which we
+    recognise by its words, and only add to.
+    """
     attribute = release.shape.attribute(field)
-    if field in release.schema and RENAMED in loss:  # or 2 minutes would be 2 seconds
+    # Advising only a rename would turn a stored 2 in `minutes` into 2 `seconds`.
+    if field in release.schema and RENAMED in loss:
         convert = f"If its unit or meaning has changed, write a @converts({attribute!r})."
         return loss.replace(RENAMED, f"{convert} {RENAMED}")
     if "Stored(missing=" in loss:
         return f"{loss}, or compute it with a @converts({attribute!r})"
     if "Stored(" in loss or REDECLARE in loss:
         return loss
+
     if field not in release.schema:
         dropping = f"delete all of it with drops=[{field!r}]"
         return f"{loss}; declare it again, carry it over with @converts, or {dropping}"
@@ -130,6 +142,7 @@ def with_remedy(loss: str, release: Release, field: str, stored: Type) -> str:
         if is_table:
             remedy += ". If its items expire, copy that too, with `seconds_left` and `expire`"
         return f"{loss}; {remedy}"
+
     how = f"call self.{attribute}.clear()" if is_table else f"set self.{attribute}"
     return (
         f"{loss}; keep the data with a @converts({attribute!r}) that returns the new type. To "

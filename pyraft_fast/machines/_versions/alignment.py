@@ -1,7 +1,13 @@
 """Prepares two descriptions of a type for comparison, if they say the same in different ways.
 
-A large type describes each class once, with a part such as "#3", and has "=3" wherever else it is
-used. A new field may change the numbers and the places, so such types are compared as graphs.
+`schema` describes a type as nested dicts, `{alternative: {part: type}}`. The description can change
+although the stored data do not, and that must not make us refuse a release. There are two causes:
+
+- Another release of pyraft-fast, Python or msgspec names an alternative differently. `in_terms_of`
+  translates those names.
+- A large type describes each class once, with a part such as "#3", and has "=3" wherever else it is
+  used. A new field may change both the numbers and the place of the definition. `aligned` follows
+  the references in both types, and returns two trees without any.
 """
 
 from __future__ import annotations
@@ -17,7 +23,8 @@ Type = dict[str, Any]
 OPTIONAL: Final = "?"  # ends the name of a field that has a default
 DEFINES: Final = "#"
 REFERS: Final = "="
-CUSTOM: Final = "custom"
+CUSTOM: Final = "custom"  # a class whose structure we cannot see
+# A recursive type refers to a record around it by its depth, where 0 is the outermost.
 ENCLOSING: Final = re.compile(r"^enclosing record (\d+)")
 
 
@@ -26,11 +33,14 @@ def in_terms_of(old: Type, new: Type) -> Type:
     found = {}
     for name, parts in old.items():
         kind, _, tag = name.partition(" ")
-        if name == "typeddict" and "record" in new:  # release 0.5 recorded no fields for some
+        if name == "typeddict" and "record" in new:
+            # Release 0.5 records no fields for some TypedDicts, so there is nothing to compare.
             found["record"] = new["record"]
-        elif name == CUSTOM and not parts and CUSTOM in new:  # nor 0.8 the items of a container
+        elif name == CUSTOM and not parts and CUSTOM in new:
+            # Release 0.8 does not record the items of a custom container.
             found[name] = new[name]
-        elif name == CUSTOM and not parts and new.keys() & {"True", "False"}:  # msgspec 0.21
+        elif name == CUSTOM and not parts and new.keys() & {"True", "False"}:
+            # To msgspec 0.21, a Literal with booleans is a custom type.
             found |= {other: new[other] for other in new if other != "None"}
         elif (
             kind == "tuple"
@@ -44,13 +54,18 @@ def in_terms_of(old: Type, new: Type) -> Type:
 
 
 def aligned(old: Type, new: Type) -> tuple[Type, Type]:
-    """Both types with each pair of records at its shortest path, and without fields elsewhere."""
+    """Return both types as trees that can be compared part by part. The arguments stay unchanged.
+
+    We walk both in step. Each pair of records is expanded once, at its shortest path, and is empty
+    wherever else it occurs. So cycles end, and each difference is reported once.
+    """
     old_graph, new_graph = Graph(old), Graph(new)
     if not (old_graph.has_numbers or new_graph.has_numbers):
         return old, new
+
     roots = _renamed(old), _renamed(new)
     seen = set()
-    serials = count()
+    serials = count()  # break ties in the heap, which cannot compare dicts
     pending = [(0, "", next(serials), *roots)]
     while pending:
         _, path, _, stored, declared = heapq.heappop(pending)
@@ -58,6 +73,7 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
         for name in stored.keys() - renamed.keys():
             del stored[name]
         stored.update(renamed | stored)
+
         for name in sorted(stored.keys() & declared.keys()):
             before, after = old_graph.follow(stored[name]), new_graph.follow(declared[name])
             if before is None or after is None or (id(before), id(after)) in seen:
@@ -65,6 +81,8 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
                 continue
             seen.add((id(before), id(after)))
             stored[name], declared[name] = _copied(before), _copied(after)
+
+            # Queue the parts that both types have. They are copies, and are expanded in place.
             others = {part.removesuffix(OPTIONAL): inner for part, inner in declared[name].items()}
             for part, inner in stored[name].items():
                 if (step := part.removesuffix(OPTIONAL)) in others:
@@ -74,10 +92,12 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
 
 
 def _renamed(described: Type) -> Type:
+    """Return a copy in which each "enclosing record N" is a plain "record"."""
     return {ENCLOSING.sub("record", name): parts for name, parts in described.items()}
 
 
 def _copied(parts: Type) -> Type:
+    """Return a copy of an alternative's parts, without the "#3" that numbers it."""
     return {part: _renamed(inner) for part, inner in parts.items() if not part.startswith(DEFINES)}
 
 
@@ -91,6 +111,7 @@ class Graph:
         self._add(described, [])
 
     def _add(self, described: Type, outer: list[Type]) -> None:
+        """Collect the targets of references. `outer` has the records around this type."""
         for name, parts in described.items():
             if found := ENCLOSING.match(name):
                 depth = int(found[1])
@@ -103,7 +124,11 @@ class Graph:
                 self._add(inner, around)
 
     def follow(self, parts: Type) -> Type | None:
-        """The parts that these stand for. None if the type of a removed field lacks them."""
+        """Return the parts to which a reference leads, or `parts` itself if it is no reference.
+
+        Returns None if the target is missing. That happens in the type of a removed field, which
+        was cut out of a larger one.
+        """
         first = next(iter(parts), "")
         if first.startswith(REFERS):
             return self._numbered.get(first[1:])

@@ -1,4 +1,9 @@
-"""The catalog: a replicated store that holds the version and schema of each machine's state."""
+"""The catalog: a replicated store that holds the version and schema of each machine's state.
+
+Stored values do not say which class wrote them, and the next release may not have that class. So
+the catalog keeps all that a node needs to judge its own classes, and all that a new leader needs to
+carry on with a migration. Only the log entries in `steps` change it.
+"""
 
 from __future__ import annotations
 
@@ -18,33 +23,45 @@ from pyraft_fast.machines._versions.schema import Labels, Schema
 
 
 class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One machine's entry in the catalog."""
+    """One machine's entry in the catalog.
+
+    It is stored as JSON that other releases read too, so its fields must keep their names.
+    """
 
     version: int = 0
     schema: Schema = {}
     serial: int = 0  # counts changes; a step takes effect only at the serial it was made for
-    converting: dict[str, int] = {}  # tables that are being converted, with their cursors
+
+    # The tables whose converted values are not all in place, with their progress up to 2**32.
+    converting: dict[str, int] = {}
     is_frozen: bool = False  # writes are refused while the leader runs `migrate`
-    spare: list[str] = []  # stores that hold no live data and are to be emptied
+    spare: list[str] = []  # the titles of the stores whose spare store is in use
     needs: dict[str, int] = {}  # the versions of other machines that this version came with
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the last step failed
-    labels: dict[str, Labels] = {}  # by field
+
+    labels: dict[str, Labels] = {}  # the meanings of stored enum values and names, by field
     defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
     complete: list[str] = []  # the fields whose values are known to have every default stored
-    first_defaults: dict[str, dict[str, bytes]] = {}  # of the others, by field and path
-    is_computed: bool = False  # the tables that are being converted have their values in a store
-    former: list[int] = []  # checksums of the other schemas that this version has had
+    # For the fields that are not complete yet: the defaults that their records get, by path.
+    first_defaults: dict[str, dict[str, bytes]] = {}
+    # The new values of `converting` wait in spare stores. In old logs, each node converts instead.
+    is_computed: bool = False
+
+    # The checksums of this version's earlier schemas. Deploying one of those is a rollback.
+    former: list[int] = []
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
     drops: list[str] = []  # the paths in the `drops` of the recorded class
     dropped: list[str] = []  # the paths in `drops` whose data have been deleted
     withdrawn: dict[str, Labels] = {}  # rolled-back enum members, by field or by "command()"
-    calls: dict[str, Labels] = {}  # what the arguments of its timers stand for, by command
-    # By field and path: is a text a plain `str` in every class so far? The schema does not tell.
+    # The labels of each command's arguments, on which waiting timers and older callers rely.
+    calls: dict[str, Labels] = {}
+    # By field and path: whether a text has been a plain `str` in every class of this version. The
+    # schema does not tell `str` from a type like `HttpUrl`, which rewrites the text that it reads.
     texts: dict[str, dict[str, bool]] = {}
     secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
     has_own_codecs: bool = False  # it was recorded at level 9 or later; see `description`
-    kinds: Kinds | None = None
+    kinds: Kinds | None = None  # which ready-made machine it is, and its fields of timers
 
     def has(self, kind: Problem) -> bool:
         """Whether its problem is of this kind."""
@@ -56,9 +73,9 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
         return {name: kind for name, kind in self.removed.items() if "." not in name} | self.schema
 
     def withdrawn_from(self, field: str) -> Labels:
-        """The withdrawn members that a field may hold, except those of data that were dropped.
+        """Return the rolled-back enum members that a field's data may still hold.
 
-        Unlike the paths in `removed`, theirs name the class in a union, as in "[](Dog).breed".
+        Those count whose place is still declared, or lies in a removed field whose data stay.
         """
         removed = tuple(f"{_bare(path)}{end}" for path in self.removed for end in ".[")
         return {
@@ -77,7 +94,10 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def _bare(path: str) -> str:
-    """The common part of a path and its label; see `places.Step`."""
+    """Strip a path of union classes and record positions: "[](Dog).breed" gives "[].breed".
+
+    Labels and schemas spell a path differently in just these, so the results can be compared.
+    """
     return re.sub(r"(\[\d+\])+(?=\.)", "", re.sub(r"(?<!keys)\(.*?\)", "", path))
 
 

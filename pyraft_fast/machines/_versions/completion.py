@@ -24,12 +24,17 @@ from pyraft_fast.machines._versions.release import Release
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB
 HASH_BYTES: Final = 16
-# The number of items so far, a store's title, and the name, old value and new value of some items.
+# A page is the work for one log entry: the number of items looked at so far, the store's title, and
+# a flat list of (name, old value, new value). With the old value, `steps` can skip an item that a
+# command has written while the page was on its way.
 Page: TypeAlias = tuple[int, str, list[Any]]
 
 
 def hashed(stored: Any) -> list[bytes]:
-    """The short form of an old value in a page. It is a list, which no stored value is."""
+    """Return the hash that stands for an old value in a page, to keep the log entry small.
+
+    It is wrapped in a list, which no stored value is, so the two cannot be confused.
+    """
     return [blake2b(packb(stored), digest_size=HASH_BYTES).digest()]
 
 
@@ -46,9 +51,10 @@ def fills(release: Release, field: str, is_urgent: bool = False) -> Iterator[Pag
 
 
 def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
-    """Complete items for the log. A page may be empty, and the state may change between two.
+    """Yield the completed items in pages. One may be empty, and the state may change between two.
 
-    With `is_urgent`, it takes only the items that cannot be read as they are, and drops no field.
+    With `is_urgent`, we take only the items that hold up reads because they lack a generated
+    default, and delete no field.
     """
     items: list[Any] = []
     size = 0
@@ -82,6 +88,8 @@ def _complete(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
     form.fetch(completed, notes)
     if is_urgent and not notes.lacks_generated:
         return stored
+
+    # With a fallback in place of a newer enum member, encoding the value would lose that member.
     if notes.lacks_default and not notes.has_fallback:
         with_defaults = rewritten(form, completed)
         if form.can_fetch(with_defaults):

@@ -15,9 +15,8 @@ from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.machines._state.tables import StoredDict
 
-Convert: TypeAlias = Callable[
-    [str, Any], Any
-]  # from an item's name and stored value to its new one
+# Takes an item's name and its old stored value, and returns the new stored value.
+Convert: TypeAlias = Callable[[str, Any], Any]
 
 
 class Conversion:
@@ -32,15 +31,20 @@ class Conversion:
         return stored if found is None else found
 
     def written(self, names: Iterable[str]) -> None:
-        """A command of the new version has written these items."""
+        """Drop the converted values of these items, which the new version has written since."""
         for name in names:
             self.spare.delete(name)
 
 
 class Converter(Conversion):
-    """The leader's work on a table before the switch. It follows the old table like a view."""
+    """The leader's work on a table before the switch. `source` is the title of the old table.
 
-    table = None  # as a view, it belongs to no class
+    For a large table, the driver calls `follow`, and then sends what `take` returns through the
+    log. `follow` registers us among the table's indexes, so we hear of each write, and have the
+    methods of a `View`. A small table is converted all at once, in `begin_switch`.
+    """
+
+    table = None  # so no table takes us for an index of its own, to start or check
 
     def __init__(self, table: StoredDict, convert: Convert, source: str) -> None:
         super().__init__(table)
@@ -50,7 +54,7 @@ class Converter(Conversion):
         self._old = table.transaction.databases.enter(source).data
         self._todo: list[str] | None = None  # None until it follows the table
         self.dirty: dict[str, None] = {}  # written since their value was sent
-        self.values: dict[str, Any] = {}  # that `migrate` has seen, and that are not sent
+        self.values: dict[str, Any] = {}  # converted values that travel with the switch itself
 
     def follow(self) -> None:
         """Begin to convert ahead of the switch."""
@@ -62,14 +66,14 @@ class Converter(Conversion):
         self._transaction.views[self._source].remove(self)  # type: ignore[arg-type]
 
     def update(self, names: Iterable[str]) -> None:
-        """See `View`."""
+        """Note that the old class has written these items, so they need converting again."""
         self.dirty.update(dict.fromkeys(names))
 
     def stop(self) -> None:
-        """See `View`."""
+        """Do nothing. Unlike an index, we must follow the table until `close`."""
 
     def restart(self) -> None:
-        """See `View`. The values that were sent for removed items are never moved into place."""
+        """Do nothing when the table is cleared. Values sent for removed items are never used."""
 
     @property
     def left(self) -> int:
@@ -91,10 +95,10 @@ class Converter(Conversion):
                 self.values[name] = self._convert(name, stored)
 
     def current(self, name: str, stored: Any) -> Any:
-        """See the base class. An item is converted once, however often `migrate` fetches it."""
+        """Return an item's new value for `migrate`, the same however often it is fetched."""
         if name in self.values:
             return self.values[name]
-        if self._todo is not None:
+        if self._todo is not None:  # the value was sent ahead, into the spare store
             return super().current(name, stored)
         value = self._convert(name, stored)
         if self._transaction.is_open:

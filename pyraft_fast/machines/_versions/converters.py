@@ -1,4 +1,15 @@
-"""Runs a program's `@converts` function on one stored value, and checks what it returns."""
+"""Runs a program's `@converts` function on one stored value, and checks what it returns.
+
+The result replaces the old value for good. So beyond its type, we check for mistakes that give a
+valid value with the wrong content:
+
+- a forgotten `return`;
+- an enum member that was carried over by its number, which now means another member;
+- a stored field that the converter has never seen, and so has lost;
+- a timer whose arguments its write would misread.
+
+`guarded_step` wraps the function once for a migration, and `converted` calls it for each value.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +54,12 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
 
 
 def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:
-    """A newer caller may have stored a new field through the old class, which kept it unseen."""
+    """Raise TypeError if the converter has lost a stored field that only the new class declares.
+
+    During the rollout, a new caller may pass an `Order` with a `note` to the old class, which
+    stores the note as an unknown field. A converter that takes the old `Order` never sees it.
+    `step.kept` has the names of the new type's fields.
+    """
     before = decode(stored)
     unseen = {}
     for record in records_in(step.old.codec, before, step.old.fetch(stored)):
@@ -58,7 +74,10 @@ def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) 
 
 
 def _changed_fields(before: Any, after: Any, names: Mapping[int, Set[str]]) -> Iterator[str]:
-    """The fields that differ or are gone afterwards. `names` has them by the id of their dict."""
+    """Yield those of the fields in `names` that differ or are gone in `after`.
+
+    `names` maps the `id` of each record's dict within `before` to the fields to compare there.
+    """
     later = _parts_of(after)
     for key, part in _parts_of(before).items():
         if key not in names.get(id(before), ()):
@@ -74,15 +93,17 @@ def _parts_of(data: Any) -> dict[Any, Any]:
 
 
 def _keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any]:
-    """The converter, which fails if it has translated an enum's member by its value.
+    """Wrap a converter so that it fails if it has translated an enum's member by its value.
 
-    To pydantic, the old `IntEnum` member BOOKED is just 1, which may be HELD now.
+    To pydantic, the old `IntEnum` member BOOKED is just 1, which may be HELD now. We raise if
+    BOOKED still exists but is missing from the result, which has a member with its old value.
     """
 
     def convert(old: Any) -> Any:
         before = {*_members_in(step.old.root.lower(old, ENCODE))}
         new = step.function(old)
         after = {*_members_in(form.root.lower(new, ENCODE))}
+
         for cls, name in after:
             for was in (kind[name] for kind, name in before if issubclass(kind, int | str)):
                 is_lost = was.name in cls.__members__ and (cls, cls[was.name].name) not in after
@@ -106,7 +127,10 @@ def _renumbers(old: ValueType, new: ValueType) -> bool:
 
 
 def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
-    """Classes and names, because the members of an `IntEnum` equal those of any other."""
+    """Yield the class and name of each enum member in the data.
+
+    A set of the members would not do, since those of different `IntEnum`s can be equal.
+    """
     if isinstance(data, Enum):
         known = type(data).__members__
         yield from ((type(data), one.name) for one in members_of(data) if one.name in known)
@@ -135,7 +159,11 @@ def guarded_step(release: Release, field: str, stored: CatalogEntry) -> FieldMig
 def _checking_calls(
     step: FieldMigration, table: TimerTable, losses_of: Callable[[str], list[str]]
 ) -> Callable[[Any], Any]:
-    """A converter of timers must return calls that their writes accept."""
+    """Wrap a converter of timers so that it must return calls which their writes accept.
+
+    `losses_of(command)` says why that write would misread old arguments. If there is a reason, the
+    converter must not pass the timer on untouched.
+    """
     losses_of = cache(losses_of)
 
     @wraps(step.function)
@@ -152,7 +180,10 @@ def _checking_calls(
 
 
 def _returning(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """A forgotten `return` would turn every item of a `dict[str, Seat | None]` into None."""
+    """Wrap a converter so that it fails if it returns None for a value.
+
+    A forgotten `return` would turn every item of a `dict[str, Seat | None]` into None.
+    """
 
     @wraps(function)
     def run(old: Any) -> Any:
@@ -164,7 +195,11 @@ def _returning(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
 
 
 def like_a_command(decimals: Context, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """Like a command, it gets its own decimal context. Its `prec = 4` must round nobody else."""
+    """Wrap a function so that it runs like a command, without access to the event loop.
+
+    It also gets its own decimal context, so that its `prec = 4` cannot round anybody else's
+    numbers.
+    """
 
     @wraps(function)
     def run(value: Any) -> Any:

@@ -24,25 +24,31 @@ ITEMS_PER_ENTRY: Final = 100  # that a pass over a whole store fills for the cos
 
 
 class DefaultWriter:
-    """Proposes the completed items of one node. Loop thread only."""
+    """Proposes the completed items of one node. Use it only in the serving thread.
+
+    A job is a generator, which we resume every POLL_SECONDS under the data lock.
+    """
 
     def __init__(self, cluster: MigrationHost) -> None:
         self._cluster = cluster
-        # These are by the id of the view.
-        self._requests: dict[int, set[str]] = {}  # the names of items, until their job begins
-        self._passes: set[int] = set()  # over whole stores
-        self._entries: Counter[int] = Counter()  # for single items, since the last pass
+        # These are keyed by the `id` of a view, since a table is unhashable like any dict.
+        self._requests: dict[int, set[str]] = {}
+        self._passes: set[int] = set()  # the stores for which a full pass is running
+        self._entries: Counter[int] = Counter()  # the jobs for single items since the last pass
 
     def request(self, view: StoreView, name: str | None) -> None:
         """Have an item completed, or with None, all of them."""
         if name is None:
             self._request_all(view)
             return
+
         if id(view) not in self._requests:
             self._requests[id(view)] = set()
             self._start(self._store_requested(view))
             self._entries[id(view)] += 1
-            # A read of 10,000 items must not need as many entries, one after the other.
+
+            # A read stops at its first incomplete item, so one that needs 10,000 would take as many
+            # entries in a row. Once single items have cost as much as a full pass, we do that.
             if self._entries[id(view)] > 1 + len(view.data) // ITEMS_PER_ENTRY:
                 self._request_all(view)
         self._requests[id(view)].add(name)
@@ -76,6 +82,7 @@ class DefaultWriter:
         """Send one page at a time. If one is lost, stop: the next read asks again."""
         if view.conversion is not None:  # the store still has an earlier version's items
             return
+
         loop, machine = self._cluster.loop, view.title.partition(".")[0]
         version = stored_version(view.transaction.databases, machine)
         for _, title, items in pages(view, names, is_urgent=True):

@@ -1,8 +1,9 @@
-"""A class as the catalog records it.
+"""The facts about a class that the catalog records: its schema, labels, defaults and calls.
 
-Release 0.8 sees less of some types: to it, `Iterable[Order]` is just "custom". It must be able to
-read the catalog until level 9 begins. So a class has two descriptions, which are the same for most
-programs. An entry says which kind it has, and is compared with that kind alone.
+A class has two descriptions, which are the same for most programs. The *former* one is that of
+pyraft-fast 0.8, which sees less of some types: to it, `Iterable[Order]` is just "custom". The
+catalog uses that one below level 9, where such nodes may still read it. An entry says which kind it
+has, and is compared with that kind alone, or an unchanged class would seem changed.
 """
 
 from __future__ import annotations
@@ -38,18 +39,24 @@ class Description:
         self.with_generated = [name for name, form in forms.items() if form.has_generated]
 
     def proper_paths(self, path: str, removed: Container[str]) -> list[str]:
-        """The path of a removed field, which follows the home of its class; see `places`."""
+        """Return the paths by which this class knows a removed field that was recorded as `path`.
+
+        Usually that is `path` itself. But in a very large type, a record has only its shortest
+        path, or *home* (`_values.places`), which a release may change. If there are several
+        candidates, we prefer those that are in `removed` already.
+        """
         field = re.split(r"[.[]", path)[0]
         form = self.shape.value_forms.get(field)
         if form is None or self.is_former or path == field or not homes_in(form.codec):
             return [path]
+
         start = field + "[]" * (field in self.shape.tables)
         found = [start + inner for inner in spellings_of(form.codec, path[len(start) :])]
         return [proper for proper in found if proper in removed] or found or [path]
 
     @cached_property
     def checksum(self) -> int:
-        """As in `CatalogEntry.former`."""
+        """Identifies the schema and labels, so that a rollback to this class can be recognised."""
         return catalog.checksum([self.schema, self.labels])
 
     @cached_property
@@ -70,7 +77,7 @@ class Description:
 
     @cached_property
     def texts(self) -> dict[str, dict[str, bool]]:
-        """See `CatalogEntry.texts`."""
+        """For each text, by field and path: whether its type reads it without rewriting it."""
         return {
             name: texts_in(form.codec, self.is_former)
             for name, form in self.shape.value_forms.items()
@@ -78,7 +85,11 @@ class Description:
 
     @cached_property
     def calls(self) -> dict[str, Labels]:
-        """The positions and labels of the parameters of commands with enums, or for timers."""
+        """The positions and labels of the commands' parameters, by command.
+
+        Arguments can outlive their release, in a waiting timer or at an older caller. So this
+        covers the commands that take numbered enums, and all writes of a machine with timers.
+        """
         calls: dict[str, Labels] = {}
         for name, method in self.shape.methods.items():
             if method.numbers or (method.is_write and self.shape.timers):
@@ -95,7 +106,11 @@ class Description:
 
     @cached_property
     def secrets(self) -> list[str]:
-        """The parameters of writes, and the fields inside them, that hold a secret."""
+        """The secrets in the arguments of writes, which `pyraft-fast log` must hide.
+
+        A parameter is named by its position, as in "desk.login 2", and a record's field by its
+        name.
+        """
         secrets = set()
         for method in (method for method in self.shape.methods.values() if method.is_write):
             for at, form in enumerate(method.forms, 1):

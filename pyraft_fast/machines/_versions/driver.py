@@ -98,6 +98,7 @@ class MigrationDriver:
             self.progress = ""
 
     def _resume(self) -> None:
+        """Run the job until it next waits, and set a timer for the rest."""
         seconds = self._timer = None
         try:
             with self._cluster.host.data_lock:
@@ -112,7 +113,7 @@ class MigrationDriver:
                 self._timer = self._cluster.loop.call_later(seconds, self._resume)
 
     def is_shared(self, release: Release) -> bool:
-        """Whether all nodes have this very class."""
+        """Whether all nodes have announced this very class."""
         notes = self._cluster.machine_offers()
         offers = [note.get(self._lineage.name, {}).get(release.version) for note in notes.values()]
         return all(offer is not None and offer.code == release.code for offer in offers)
@@ -122,7 +123,7 @@ class MigrationDriver:
         lineage = self._lineage
         loop = self._cluster.loop
         while (job := self._due()) is not None:
-            if is_program_outdated():
+            if is_program_outdated():  # `dev` is about to reload an edited program
                 return
             began = loop.time()
             self._serial = lineage.entry.serial
@@ -134,6 +135,7 @@ class MigrationDriver:
                 return
             finally:
                 self._step = 0
+
         release = lineage.newest
         if lineage.entry.version == release.version and self._remember_code(release):
             self._cluster.host.log_warn(
@@ -154,6 +156,7 @@ class MigrationDriver:
         return bool(codes) and remember(f"{self._lineage.name}-v{release.version}", str(codes))
 
     def _due(self) -> Job | None:
+        """Return the next job, which has not begun to run, or None if there is nothing to do."""
         lineage = self._lineage
         entry = lineage.entry
         following = lineage.next
@@ -166,7 +169,7 @@ class MigrationDriver:
             return self._submit(MIGRATE, "discard")
         if entry.converting and entry.is_computed:
             return self._submit(MIGRATE, "move", min(entry.converting), ITEMS_MAX)
-        if release is not None and lineage.awaited():
+        if release is not None and lineage.awaited():  # another's `migrate` may fill this one
             return None
 
         # The catalog changes only for a class that fits the data, and that all nodes have.
@@ -197,6 +200,7 @@ class MigrationDriver:
         return self._note(problem="") if entry.problem else None
 
     def _awaits_level(self) -> bool:
+        """Whether the cluster is still at an old level, where no migration may begin."""
         return not self._lineage.transaction.current_rules().computes_writes
 
     def _finish_old_conversion(self, release: Release | None) -> Job | None:
@@ -212,12 +216,17 @@ class MigrationDriver:
                 yield other
 
     def _obstacle(self) -> str:
+        """Return the problem to record if another machine of the release has failed, or ""."""
         for other in self._others():
             if not other._step and other._lineage.entry.has(Problem.FAILED):
                 return f"it waits for the migration of {other._lineage.name}, which has failed"
         return ""
 
     def _await_others(self, step: int, meanwhile: Callable[[], Iterable[float]] = tuple) -> Job:
+        """Announce how far we have come, and wait until the release's other machines are as far.
+
+        The job `meanwhile` runs before each pause. Raises TryAgain if one of the others has failed.
+        """
         self._step = step
         while any(other._step < step for other in self._others()):
             if obstacle := self._obstacle():
@@ -234,13 +243,18 @@ class MigrationDriver:
         return len({offer.code for offer in offers if offer is not None}) > 1
 
     def _complete(self, release: Release, field: str) -> Job:
+        """Store a field's missing defaults and delete what it drops. Then record it as complete."""
         serial = self._lineage.entry.serial
         yield from self._fill(release, field)
         has_changed = self._lineage.entry.serial != serial
         yield from self._submit(MIGRATE, *self._lineage.filled(release, field, has_changed))
 
     def _unblock(self, release: Release, field: str) -> Job:
-        """Reads wait for generated defaults, so the next rollout must not hold those up."""
+        """Store only a field's generated defaults, while the nodes have different classes.
+
+        `_complete` waits until all nodes agree. But if the next rollout begins before it is done,
+        reads of the remaining items would get TryAgain meanwhile.
+        """
         pages = fills(release, field, True)
         what = f"the filling of {self._lineage.name}.{field}"
         self._unblocked.add(field)  # if it fails, it waits for `_complete`
@@ -252,15 +266,21 @@ class MigrationDriver:
             raise
 
     def _fill(self, release: Release, field: str) -> Job:
-        """Default factories are the program's code, so they are guarded like a rehearsal."""
+        """Send the completed values of a field through the log.
+
+        Default factories are the program's code, and may hang or crash. So they run under a write's
+        guards, or in a child process if they have done harm before.
+        """
         lineage = self._lineage
         pages = fills(release, field)
         what = f"the filling of {lineage.name}.{field}"
+
         page = NotImplemented
         if not lineage.entry.has(Problem.ENDED_EARLY):
             take = partial(next, pages, None)
             while isinstance(page := self._guarded(release, take, what), tuple):
                 yield from self._send_page(release, field, *page)
+
         if page is NotImplemented:
             self.progress = f"filling {field} in a separate process"
             with closing(self._fork(lambda: pages)) as child:
@@ -269,6 +289,7 @@ class MigrationDriver:
                     yield from self._send_page(release, field, *page)
 
     def _send_page(self, release: Release, field: str, done: int, title: str, items: Any) -> Job:
+        """Submit a page from `completion`. Raises TryAgain if the classes have changed."""
         schema = self._lineage.entry.schema
         count = max(len(release.part_of(field).data), 1)
         self.progress = f"filling {field}: {min(done / count, 1):.0%}"
@@ -281,6 +302,7 @@ class MigrationDriver:
             raise TryAgain
 
     def _note(self, **changes: Any) -> Job:
+        """Return the job that changes these fields of the catalog entry."""
         entry = self._lineage.entry.but(**{"version": self._lineage.version, **changes})
         return self._submit(MIGRATE, "note", entry.encode())
 
@@ -294,12 +316,15 @@ class MigrationDriver:
         own = [step, *arguments]
         if lineage.entry.serial != self._serial or is_program_outdated():
             raise TryAgain
+
         self._cluster.propose(step_words(lineage, name, *own))
         lost_at = loop.time() + LOST_SECONDS
         while lineage.entry.serial == self._serial and loop.time() < lost_at:
             yield POLL_SECONDS
+
+        # Exactly one step must have been applied, and it must be ours. We compare them as text,
+        # since NaN equals nothing, and leave out the results that are appended to a switch.
         self._serial += 1
-        # As text, since NaN equals nothing. The stage adds arguments to a switch.
         if lineage.entry.serial != self._serial or repr(lineage.last_step[: len(own)]) != repr(own):
             raise TryAgain
 
@@ -318,6 +343,7 @@ class MigrationDriver:
             self.progress = f"converting {name} ahead: {converter.left:,} items left"
             items: list[Any] = []
             until = self._cpu_seconds() + STEP_SECONDS
+
             while (
                 converter.left
                 and size < CHUNK_BYTES
@@ -328,6 +354,7 @@ class MigrationDriver:
                 if stored is not None:
                     items += [key, stored, None]
                     size += len(key) + size_of(stored)
+
             yield from self._submit(MIGRATE, "load", migration.release.tables[name].title, items)
             if not self.is_shared(migration.release):
                 raise TryAgain
@@ -336,12 +363,15 @@ class MigrationDriver:
         return time.thread_time()
 
     def _migrate(self, release: Release) -> Job:
+        """Take the machine to the next version: rehearse, back up, compute and switch."""
         lineage = self._lineage
         migration = Migration(lineage, release, self._executor)
         is_small = migration.is_small
         fits_in_switch = yield from self._rehearse(release, is_small)
         yield from self._await_others(REHEARSED)
-        if any(self._others(are_later=True)):  # they could not rehearse, and must not fail later
+        # A machine whose `migrate` needs our new version cannot rehearse by itself. It must not
+        # fail after we have switched, so a child process tries the whole release first.
+        if any(self._others(are_later=True)):
             yield from self._in_child(release, self._migrate_all)
 
         backup = yield from self._back_up(release, is_small)
@@ -359,7 +389,7 @@ class MigrationDriver:
         )
 
     def _rehearse(self, release: Release, is_small: bool) -> Generator[float, None, bool]:
-        """Returns whether the changes of `migrate` fit into the switch's entry."""
+        """Try the migration, and return whether the changes of `migrate` fit into one log entry."""
         self.progress = f"rehearsing version {release.version}"
         # It gets a `Migration` of its own, because one remembers the values that it has converted.
         rehearse = Migration(self._lineage, release, self._executor).rehearse
@@ -383,7 +413,7 @@ class MigrationDriver:
     def _switch_while_serving(
         self, migration: Migration, entry: CatalogEntry, is_small: bool
     ) -> Job:
-        """Send the converted items ahead. The stage then runs `migrate` between two writes."""
+        """Send the converted items ahead. The write pipeline then runs `migrate` like a write."""
         lineage, release = self._lineage, migration.release
         with ExitStack() as stack:
             for converter in () if is_small else migration.conversions.values():
@@ -397,6 +427,7 @@ class MigrationDriver:
                 self._guarded(release, partial(migration.try_switch, is_small))
             yield from self._await_others(PREPARED, convert)
 
+            # `Registry.compute_switch` finds it there when the pipeline reaches our step.
             lineage.migration = migration
             stack.callback(setattr, lineage, "migration", None)
             yield from self._switch(release, COMPUTED_STEP, *migration.switch_step(entry, is_small))
@@ -423,7 +454,11 @@ class MigrationDriver:
         yield from self._switch(migration.release, MIGRATE, "replace", entry.encode(), {})
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
-        """Call it under the guards of a write. NotImplemented if that has cost another node."""
+        """Call the program's code under the guards that a write has against hanging or crashing.
+
+        Returns NotImplemented, without calling it, if it is suspected of having stalled or crashed
+        a node. `what` names the work in messages, if it is not `migrate`.
+        """
         words = [what, release.code] if what else [f"{self._lineage.name}.migrate"]
         try:
             return self._executor.dry_run(lambda _: function(), words)
@@ -459,14 +494,16 @@ class MigrationDriver:
             yield POLL_SECONDS
 
     def _save(self, path: str, waits: bool) -> Job:
+        """Begin a snapshot. Wait for it if asked to, or if it has not captured the data yet."""
         saved = Future(("snapshot",))
         has_begun = self._cluster.save(saved, path)
         if waits or not has_begun:
             yield from _until(saved.done)
         if isinstance(saved.value, RaftException):
-            saved.get()
+            saved.get()  # raises the error
 
     def _switch(self, release: Release, name: str, *step: Any) -> Job:
+        """Submit the step that changes the version. Raises TryAgain unless it has done so."""
         lineage = self._lineage
         if not self.is_shared(release):
             raise TryAgain

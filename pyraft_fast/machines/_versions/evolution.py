@@ -24,7 +24,8 @@ from pyraft_fast.machines._versions.schema import (
 )
 
 KEYS: Final = ".keys()"
-KEEP: Final = " (keep any limits and validators in that annotation)"  # a schema has none
+# Our suggested annotations come from the schema, which knows no limits or validators.
+KEEP: Final = " (keep any limits and validators in that annotation)"
 RENAMED: Final = "If it was renamed"
 WRAPPED: Final = "NewType of "
 PYTHON_NAMES: Final = {
@@ -33,10 +34,16 @@ PYTHON_NAMES: Final = {
 
 
 class Evolution:
-    """Compares stored types with those of a class.
+    """Compares stored types (`old`) with those of a class (`new`), and collects the findings.
 
-    `earlier` has the fields that were removed before, by path. `stated` has the class's own
-    names by those that it gives with `Stored`, and `dropped` the paths in its `drops`.
+    Types are nested dicts, `{alternative: {part: type}}`, as `schema` describes them. A record's
+    part is a field such as ".price", which ends with "?" if it has a default.
+
+    - `earlier` has the types of the fields that earlier releases have removed, by path.
+    - `stated` maps each name in a `Stored(name=...)` to the attribute that has this annotation.
+    - `dropped` has the paths in the class's `drops`.
+
+    An *heir* of a removed field is a new field that may be the same one under another name.
     """
 
     def __init__(
@@ -52,19 +59,25 @@ class Evolution:
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
         """Compare a whole field of a machine."""
+        # A plain `bytes` field is stored as it is, and `bytes | None` as msgpack, which is bytes
+        # too. We could not tell old values from new ones, so this type cannot be widened.
         is_raw = [is_bare(described) and "bytes" in _values(described) for described in (old, new)]
-        if is_raw[0] != is_raw[1]:  # other values are told apart by not being bytes
+        if is_raw[0] != is_raw[1]:
             self.losses += differences(name, old, new, may_grow=False)
         else:
             self._compare(name, *aligned(old, new))
 
     def _compare(self, where: str, old: Type, new: Type) -> None:
-        if where.endswith(KEYS):  # a key is found by its text
+        """Compare the types at the path `where`, and then their parts."""
+        # An item is found by the text of its key, which even a field with a default would change.
+        if where.endswith(KEYS):
             added = sorted(record_fields(where, new) - record_fields(where, old))
             self.losses += [*differences(where, old, new, _may_widen_keys(where, old, new))] or [
                 f"{path} is new, but keys are stored without it" for path in added
             ]
             return
+
+        # Every stored alternative must still be declared, except that a float can take an int.
         old, new = _unwrapped(old), _unwrapped(new)
         old = in_terms_of(old, new)
         gone = [name for name in old if name not in new and (name != "int" or "float" not in new)]
@@ -77,6 +90,7 @@ class Evolution:
             return
         if came:
             self.notes.append(f"{where} can be {' | '.join(came)}")
+
         for name in filter(new.__contains__, old):
             if name.startswith("record"):
                 self._compare_record(where, old[name], new[name])
@@ -88,16 +102,19 @@ class Evolution:
                     self._compare(where + part, inner, new[name][part])
                 if name != "set":
                     continue
+                # Without that field, two elements could become equal, and the set would lose one.
                 for path in [*self.removed][known:]:
                     self.losses.append(f"{path} is no longer declared, but tells elements apart")
 
     def _compare_record(self, where: str, old: Type, new: Type) -> None:
+        """Compare the fields of a record: first the stored ones, and then those that are new."""
         stored = _by_name(old)
         declared = _by_name(new)
         came = {part: inner for part, inner in declared.items() if part not in stored}
         if moved := {*map(_name, came)} & {_name(part) for part in stored if part not in declared}:
             self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
             return
+
         heirs = set()
         for part, inner in stored.items():
             position = part.partition(".")[0]  # such as "[2]" in a NamedTuple
@@ -108,22 +125,27 @@ class Evolution:
                 heirs.add(renamed)  # it stays a candidate, so that the refusal names each field
             elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
-            elif part in old:
+            elif part in old:  # without a "?", so the earlier release requires it
                 self.notes.append(f"{where}{part} is left out, though it had no default")
+
         for part, inner in came.items():
             if part in heirs:
                 continue
             self.bring_back(where + part, inner)
             if where + part not in self._earlier and not is_stated_new(_name(part), self._stated):
                 self.added[where + part] = inner
-            if part in new:
+            if part in new:  # without a "?", so it has no default
                 self.losses.append(
                     f"{where}{part} is declared, but not stored; say what the stored values get, "
                     f"as in `{_line(part, inner, 'missing=...')}`{KEEP}"
                 )
 
     def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type], gone: int) -> str:
-        """Note that one of `gone` fields has vanished. Returns one that `came` and may be it."""
+        """Note that the stored field `part` is not declared, and add a loss if it may be renamed.
+
+        `came` has the new fields beside it, and `gone` counts the removed ones. Returns the heir
+        that the loss names, or "" if there is none, or if that has data from an earlier release.
+        """
         path = where + part
         heirs = [] if path in self._dropped else self._heirs(where, part, old, came)
         unseen = [other for other in heirs if where + other not in self._earlier]
@@ -131,6 +153,7 @@ class Evolution:
             self.removed[path] = old  # a rollback goes ahead in spite of any losses
         if not heirs:
             return ""
+
         heir = unseen[0] if unseen else heirs[0]
         own = self._stated.get(_name(heir), _name(heir))
         stored = f'name="{_name(part)}"'
@@ -140,6 +163,8 @@ class Evolution:
             advice = f"give its new name `Stored({stored})`; if {own} is a new field"
         else:
             advice = f"declare `{_line(own, came[heir], stored)}`; if that is another field"
+
+        # The other way out is to call the heir new, under a name that holds no old data.
         own_path = (where + heir).removesuffix(_name(heir)) + own
         is_taken = own != _name(heir) and own_path in self._earlier
         apart = _line(own, came[heir], f'name="{self._unused(own_path) if is_taken else own}"')
@@ -148,7 +173,7 @@ class Evolution:
         return heir if unseen else ""
 
     def _heirs(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> list[str]:
-        """The new fields for which a node refuses the removal of `part`."""
+        """Return the new fields that could hold the data of `part`, or else have a similar name."""
         unstated = [other for other in came if not is_stated_new(_name(other), self._stated)]
         fitting = [other for other in unstated if self._could_hold(old, came[other])]
         if fitting:
@@ -177,6 +202,7 @@ class Evolution:
             )
 
     def _could_hold(self, old: Type, new: Type) -> bool:
+        """Whether a field of type `new` could be a renamed `old`. For tables, equal keys do."""
         if TABLE in old and _keys(old) == _keys(new):
             return True
         trial = Evolution({}, {}, ())
@@ -198,7 +224,7 @@ def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
 
 
 def declaration_apart(path: str, described: Type) -> str:
-    """The line that calls a field new."""
+    """Return the annotation by which a program says that a field is new, and not renamed."""
     return _line(path, described, f'name="{_name(path)}"')
 
 
@@ -210,7 +236,10 @@ def key_losses(field: str, old: Type, new: Type) -> list[str]:
 
 
 def _may_widen_keys(where: str, old: Type, new: Type) -> bool:
-    """Whether a table's keys keep their meaning. As `str | None`, the text "null" would be None."""
+    """Whether the keys' type may gain alternatives without changing what a stored key means.
+
+    A table stores keys as text. If `str` became `str | None`, the key "null" would turn into None.
+    """
     old, new = _unwrapped(old), _unwrapped(new)
     came = new.keys() - old.keys()
     if not came or re.search(r"[.[]", where.removesuffix(KEYS)):  # inside a value, keys have types
@@ -256,7 +285,11 @@ def _line(part: str, described: Type, argument: str) -> str:
 
 
 def _class_advice(old: str, new: str, is_only: bool) -> str:
-    """For alternatives such as "record Hound" and "record Dog"."""
+    """Return advice for a class in a union that seems renamed, or "" for any other change.
+
+    The alternatives are like "record Hound" and "record Dog". `is_only` says that no others
+    changed.
+    """
     (kind, _, former) = old.partition(" ")
     (other, _, name) = new.partition(" ")
     if not (former and name and kind == other and kind in ("record", "tuple")):

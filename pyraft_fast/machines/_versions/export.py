@@ -25,7 +25,10 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
     databases = plan.lineage.transaction.databases
     changes = {change.title: change for change in migration.compute_large()}
     converters = {plan.title(name): converter for name, converter in migration.conversions.items()}
-    sources: dict[str, str] = {}  # where the old items of a store are, if not in that store
+
+    # A converter may move a table to another field, which swaps their stores. This maps the title
+    # of each such store to the one that has its old items.
+    sources: dict[str, str] = {}
     for first, other in plan.renames:
         sources[first], sources[other] = sources.get(other, other), sources.get(first, first)
 
@@ -41,7 +44,11 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
 
 
 def _items_after(old: Store, converter: Converter | None, change: StoreChange) -> Iterator[Item]:
-    """A store's items once a change is applied, in the order that `StoreView.take` gives them."""
+    """Yield a store's items as they are after the conversion and the changes of `migrate`.
+
+    They have the order that a small migration would give them. As in a dict, an item keeps its
+    place unless it was removed, and new items come last.
+    """
     changed, removed, deadlines = change.items, change.removed, change.deadlines
     for name, stored in old.data.pairs():
         if name not in changed:

@@ -23,11 +23,13 @@ from pyraft_fast.machines._values.walk import Record, records_in
 
 
 def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
+    """Yield the path, record, field and codec of each field with a constant default."""
     for path, record, is_outermost in places_in(form.codec):
         if not (is_outermost and isinstance(record, RecordCodec)):
             continue
         for field, codec in record.fields:
-            if field.has_default and not field.is_generated:  # nothing guards a factory here
+            # A factory is the program's code, and must not run here, outside a write's time limit.
+            if field.has_default and not field.is_generated:
                 yield f"{path}.{field.stored_name}", record, field, codec
 
 
@@ -42,7 +44,7 @@ def constant_defaults(form: ValueType) -> dict[str, bytes]:
 
 
 class FirstDefaults:
-    """Adds the defaults that a class has changed to the values of one store that lack them."""
+    """Adds first defaults to the values of one store as they are read."""
 
     def __init__(self) -> None:
         self._first: dict[tuple[Codec, str], bytes] = {}
@@ -54,7 +56,7 @@ class FirstDefaults:
                 self._first[record, field.stored_name] = changed[path]
 
     def completed(self, form: ValueType, stored: Any) -> Any:
-        """A stored value with those defaults."""
+        """Return a stored value with the first default in each such field that it lacks."""
         if not form.classes or type(stored) is not bytes:
             return stored
         data, is_changed = decode(stored), False
@@ -64,13 +66,18 @@ class FirstDefaults:
         return encode(data) if is_changed else stored
 
     def _complete(self, record: Record) -> bool:
+        """Add the first defaults to one record's plain data, and return whether it has grown.
+
+        A record that is stored as an array, like a NamedTuple, can have no holes. So there we
+        append the class's own defaults too, up to the first generated one.
+        """
         codec, data, size = record.codec, record.data, len(record.data)
         for field, inner in record.lacking:
             first = self._first.get((codec, field.stored_name))
             if not codec.is_array:
                 if first is not None:
                     data[field.stored_name] = decode(first)
-            elif field.is_generated:  # so the later positions must stay open, too
+            elif field.is_generated:
                 break
             else:
                 own = inner.lower(getattr(record.value, field.name), ENCODE)

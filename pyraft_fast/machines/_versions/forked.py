@@ -1,4 +1,12 @@
-"""Runs a function on a copy of the node's memory, in a child process."""
+"""Runs a function on a copy of the node's memory, in a child process.
+
+A large migration would keep the node from serving, and the program's code may crash. A forked child
+sees the state of one moment, and can harm nothing in the node.
+
+The child writes to a temporary file, which the parent reads once the child has exited. Each record
+is a length and a pair (kind, value). The kind is "value" or "log", and finally "end" or "error". A
+file with neither ending shows that the child has died.
+"""
 
 from __future__ import annotations
 
@@ -77,6 +85,8 @@ class ForkedJob:
 
 
 def _run(function: Callable[[], Iterable[Any]], parent: int, file: IO[bytes]) -> int:
+    """Run `function` in the child, write its records to `file`, and return the exit status."""
+
     def put(kind: str, value: Any) -> None:
         data = packb([kind, value])
         file.write(len(data).to_bytes(LENGTH_BYTES, "big") + data)
@@ -92,6 +102,7 @@ def _run(function: Callable[[], Iterable[Any]], parent: int, file: IO[bytes]) ->
     # The files and sockets of the program's log lead nowhere now, so the parent logs for us.
     logging.Logger.handle = pass_on  # type: ignore[method-assign, assignment]
     threading.Thread(target=_watch, args=(parent,), daemon=True).start()
+
     try:
         for value in function():
             put("value", value)

@@ -1,8 +1,12 @@
 """Keeps a machine's leases from ending while a large `migrate` refuses their renewals.
 
-A lease that has ended cannot be brought back, since a read may have seen that. So the leader gives
-the time back in advance, a second at a time, and a lease may end up to 1.5 s late. If the leader
-fails, the election pauses all leases as usual, and the next leader lets the machine take writes.
+The machine is *frozen* during such a migration: it takes no writes. If that lasts 20 s, every lock
+with a lease of 10 s would expire, although its holder is alive.
+
+A lease that has ended cannot be brought back, since a read may have seen that. So the leader
+extends all deadlines in advance, a second at a time, and a lease may end up to 1.5 s late. If the
+leader fails, the election pauses all leases as usual, and the next leader lets the machine take
+writes.
 """
 
 from __future__ import annotations
@@ -26,9 +30,10 @@ class FrozenLeases:
     def __init__(self, plan: Plan, now: Callable[[], float], submit: Callable[..., Job]) -> None:
         self._now = now
         self._submit = submit
-        self._covered_until = now()
-        self._since_fork_ms = 0
+        self._covered_until = now()  # the extensions so far make up for a freeze until then
+        self._since_fork_ms = 0  # the sum of those that the child process has not seen
 
+        # The `Leases` tables of the stored version, and those of the new class.
         self._titles: set[str] = set()
         transaction = plan.lineage.transaction
         if transaction.current_rules().extends_frozen_leases:
@@ -38,7 +43,10 @@ class FrozenLeases:
             self._titles |= {table.title for table in tables if isinstance(table, PausedTtlTable)}
 
     def extend_if_due(self) -> Job:
-        """Run this as soon as the machine is frozen, and then between all other steps."""
+        """Extend the leases if the last extension is nearly used up.
+
+        Run this as soon as the machine is frozen, and then between all other steps.
+        """
         behind_seconds = self._now() - self._covered_until
         if self._titles and behind_seconds > -MARGIN_SECONDS:
             gap_ms = STEP_MS + max(0, round(1000 * behind_seconds))
@@ -47,11 +55,14 @@ class FrozenLeases:
             self._since_fork_ms += gap_ms
 
     def note_fork(self) -> None:
-        """The child copies the deadlines as they are now."""
+        """Call this just before forking the child, which copies the deadlines as they are now."""
         self._since_fork_ms = 0
 
     def catch_up(self, title: str, items: list[Any]) -> None:
-        """Add the extensions since then to a page from the child."""
+        """Add the extensions since the fork to a page from the child, in place.
+
+        `items` is a flat list of (name, value, deadline).
+        """
         if title in self._titles:
             items[2::3] = [
                 None if end is None else end + self._since_fork_ms for end in items[2::3]

@@ -1,4 +1,14 @@
-"""The classes that a program has for one machine, and which of them may touch its state."""
+"""The classes that a program has for one machine, and which of them may touch its state.
+
+`class Seats(Machine, version=2, earlier=[v1.Seats])` gives a node two classes. Its `Lineage` stands
+between them and the machine's catalog entry, and has four jobs:
+
+- `follow_catalog` tells the classes' tables how to read the stored values.
+- `record` works out the entry that describes a class, for the leader to propose.
+- `examine` finds out whether the program fits the state. If not, this node has a *conflict*, and
+  refuses the machine's commands.
+- `admit` checks that a call means the same to its caller as to the class in charge.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +48,7 @@ FORMER_MAX: Final = 32  # releases to which a program can go back
 
 
 class OldLogs(Protocol):
-    """What `_legacy` does for the logs and states of levels at which every node ran migrations."""
+    """The code in `_legacy` for levels at which every node ran migrations by itself."""
 
     def level_of(self, shape: Shape) -> int:
         """The level that the features of a class need."""
@@ -87,14 +97,18 @@ class Lineage:
         self.conflict = ""  # why this program cannot use the state; see `examine`
         self._catalog = transaction.databases.enter(MACHINES).data
         self._fields = transaction.databases.enter(self.name).data
-        self.awaited = partial(awaited_by, self)  # a machine whose migration may fill this new one
+        # Returns the name of a machine whose migration may fill this new one, or "".
+        self.awaited = partial(awaited_by, self)
+
         # The migration that this node has prepared as the leader.
         self.migration: Any = None
         # The last step that took effect, with its arguments.
         self.last_step: list[Any] = []
-        self._stored: bytes | None = None
+
+        self._stored: bytes | None = None  # the bytes from which `_entry` was decoded
         self._entry = catalog.CatalogEntry()
-        # The catalog was last followed under these rules. A snapshot brings its level last.
+        # The rules under which the catalog was last followed. A snapshot sets its level after its
+        # data, so they may change while the entry does not.
         self._followed_rules: MachineRules | None = None
         self.follow_catalog()
 
@@ -113,6 +127,7 @@ class Lineage:
         self._followed_rules = self.transaction.current_rules()
         entry = self._entry = catalog.decode(self._stored)
         is_current = entry.has_own_codecs if entry.schema else self._followed_rules.has_own_codecs
+
         for release in self.releases.values():
             release.has_former_entry = not is_current
             defaults = release.written_shape.defaults
@@ -121,6 +136,7 @@ class Lineage:
             may_drop = self._may_drop(release)
             for view in release.machine._fields, *release.tables.values():
                 view.may_drop = may_drop
+
             lacking = {*release.with_generated} - self._complete(release)
             release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
             for name, table in release.tables.items():
@@ -155,7 +171,10 @@ class Lineage:
         return {name for name in names & release.schema.keys() if not release.losses(name, entry)}
 
     def _kept_defaults(self, release: Release) -> dict[str, Any]:
-        """The stored form of the defaults that a class cannot change any more."""
+        """Return the recorded defaults of single values, which overrule those of the class.
+
+        If `limit: int = 10` was never assigned, it must not become 20 on the upgraded nodes alone.
+        """
         defaults = self._entry.defaults
         names = defaults and self._kept_fields(release)
         return {name: unpackb(default) for name, default in defaults.items() if name in names}
@@ -163,12 +182,13 @@ class Lineage:
     def _first_defaults(
         self, release: Release, field: str, description: Description
     ) -> dict[str, bytes]:
-        """The defaults that a field's values get while it is filled, if a class is in charge."""
+        """Return the defaults for a field's records by path: the recorded ones, or else our own."""
         first = self._entry.first_defaults.get(field, {})
         first = first if first and field in self._kept_fields(release) else {}
         return {path: first.get(path, own) for path, own in description.defaults[field].items()}
 
     def _restore_defaults(self, release: Release) -> None:
+        """Give a `FirstDefaults` to each store whose class has changed a default not yet stored."""
         for view in release.machine._fields, *release.tables.values():
             view.first_defaults = None
         for field in self._entry.first_defaults.keys() & release.with_defaults:
@@ -188,7 +208,10 @@ class Lineage:
         return {name for name in names if entry.schema[name] == release.schema[name]}
 
     def _has_calls(self, release: Release) -> bool:
-        """The catalog also keeps the calls of other releases, since their timers may still wait."""
+        """Whether the catalog has the labels of all of a class's commands.
+
+        It may have more, since timers that other releases have set may still be waiting.
+        """
         return release.description.calls.items() <= self._entry.calls.items()
 
     def _to_record(self, release: Release) -> Description:
@@ -197,12 +220,16 @@ class Lineage:
         return release.current if is_current else release.description
 
     def record(self, release: Release) -> dict[str, Any]:
-        """The fields of the catalog entry while a class is in charge."""
+        """Return the fields of the `CatalogEntry` that describes a class. This stores nothing.
+
+        A field is left out below the level at which all nodes know it.
+        """
         self.follow_catalog()
         entry = self._entry
         fields = release.machine._fields
         rules = self.transaction.current_rules()
         new = self._to_record(release)
+
         recorded: dict[str, Any] = {"version": release.version, "schema": new.schema}
         recorded["labels"] = new.labels
         recorded["has_own_codecs"] = not new.is_former
@@ -213,6 +240,7 @@ class Lineage:
             name: packb(rules.writer_of(fields.forms[name]).completed(stored))
             for name, stored in fields.defaults.items()
         }
+
         if entry.version == release.version:
             recorded["former"] = self._former_checksums(release, new)
         if rules.records_drops:
@@ -222,7 +250,8 @@ class Lineage:
         if rules.keeps_removed_fields:
             recorded["removed"] = self._removed(release)
             recorded["calls"] = entry.calls | new.calls
-            # Release 0.8 counts some fields as dropped that it has not found.
+            # Release 0.8 counts some fields as dropped that it has not found. So when we replace
+            # its kind of description, they are all dropped once more.
             dropped = entry.dropped if new is release.description else []
             recorded["dropped"] = sorted(release.dropped.keys() & dropped)
             recorded["secrets"] = new.secrets
@@ -235,17 +264,23 @@ class Lineage:
         return recorded
 
     def _former_checksums(self, release: Release, new: Description) -> list[int]:
-        """The classes to which the program can go back from this one."""
+        """Return the checksums of the classes to which the program can roll back from this one."""
         entry = self._entry
         latest = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
         former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
-        if self._retyped(release):  # earlier classes could not read what it is going to hold
+        if self._retyped(release):
+            # Earlier classes could not read what that field is going to hold. A negative number is
+            # no checksum but a marker for `_legacy`, and stays.
             return [at for at in former if at < 0]
         # A change that the former description does not show must not pass for a rollback.
         return [at for at in former if new.is_former or at != release.former_checksum]
 
     def _texts(self, description: Description) -> dict[str, dict[str, bool]]:
-        """Within a version, a class that has parsed a text once may return after a rollback."""
+        """Return `CatalogEntry.texts` for a class.
+
+        Once a class of this version has parsed a text, the text no longer counts as plain.
+        Otherwise that class would be refused when it is deployed again after a rollback.
+        """
         known = self._entry.texts if description.shape.version == self._entry.version else {}
         return {
             name: {path: own[path] and known.get(name, {}).get(path, True) for path in own}
@@ -267,6 +302,8 @@ class Lineage:
         for name in sorted(entry.schema.keys() | (schema.keys() & release.schema.keys())):
             if self.holds(name, schema):
                 removed |= release.evolution(name, entry).removed
+
+        # A field leaves the list when it is declared again, or when a migration deals with it.
         gone = {*release.schema}.union(*(record_fields(*pair) for pair in release.schema.items()))
         return {
             proper: described
@@ -276,7 +313,10 @@ class Lineage:
         }
 
     def _withdrawn(self, release: Release) -> dict[str, Labels]:
-        """The enum members that stored values and timers may have, though this class lacks them."""
+        """The enum members that stored values and timers may have, though this class lacks them.
+
+        If REFUNDED = 4 is rolled back, orders may still hold a 4. No later member may take it.
+        """
         entry = self._entry
         schema = self._entry.schema_with_removed
         members = {
@@ -306,6 +346,7 @@ class Lineage:
         former = self._entry.former
         if not former:
             return False
+        # The checksum does not tell `str` from a type that rewrites its text.
         if any(release.parsed_texts(name, self._entry) for name in release.description.texts):
             return False
         return release.description.checksum in former or release.former_checksum in former
@@ -317,6 +358,7 @@ class Lineage:
             return False
         if entry.schema != release.schema:
             return False
+
         rules = self.transaction.current_rules()
         if rules.records_kinds and entry.kinds != release.kinds:
             return False
@@ -330,7 +372,11 @@ class Lineage:
         return has_defaults and has_calls and has_drops and entry.labels == release.labels
 
     def _dropping(self, release: Release) -> list[str]:
-        """The paths to delete. A copied record brings fields to a dict that never declared them."""
+        """Return the paths in the class's `drops` whose data have yet to be deleted.
+
+        Even a path that is not in `entry.removed` needs one pass, since a copied record can bring a
+        field into a dict that never declared it.
+        """
         entry = self.entry
         if not self.transaction.current_rules().keeps_removed_fields:
             return []
@@ -347,6 +393,8 @@ class Lineage:
     def filled(self, release: Release, field: str, has_changed: bool) -> list[Any]:
         """The step that ends the completion of a field, with its arguments."""
         dropped = [path for path in self._dropping(release) if release.dropped[path] == field]
+        # Readers of the feed must start over if the stored values differ from what they have
+        # decoded.
         is_news = field in release.with_generated or bool(release.part_of(field).first_defaults)
         return ["filled", field, has_changed and is_news, *dropped]
 
@@ -366,7 +414,7 @@ class Lineage:
         ]
 
     def stop_views(self) -> None:
-        """The contents of the tables are being replaced."""
+        """Stop the indexes of all classes, because the tables' contents are being replaced."""
         for release in self.releases.values():
             for table in release.tables.values():
                 for derived in table.views:
@@ -391,7 +439,8 @@ class Lineage:
 
     @property
     def active(self) -> int:
-        """The version whose commands run now."""
+        """The version whose commands run now: that of the state, or the newest if there is none."""
+        # The first two cases only spare commands the search for data that `version` may need.
         if self._entry.version and get_untracked(self._catalog, self.name) is self._stored:
             return self._entry.version
         if self.newest.version == 1:
@@ -436,11 +485,14 @@ class Lineage:
         self.conflict = self._unknown(version) if version and release is None else ""
         if release is None:
             return
+
         problems = [
             f"{name} is still being converted"
             for name in entry.converting
             if not (entry.is_computed or name in release.shape.steps)
         ]
+
+        # A rollback must stay possible, even though the newer class has widened a type.
         if not self.is_former(release):
             problems += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
@@ -451,10 +503,13 @@ class Lineage:
             tables = [release.tables[field] for field in release.shape.timers] if changes else []
             if any(name in commands_in(table) for table in tables):
                 problems += changes
+
+        # An empty field may change its type freely, but must stay empty until all nodes agree.
         retyped = self._retyped(release)
         release.machine._fields.retyped = retyped - release.tables.keys()
         for name, table in release.tables.items():
             table.retyped = {table.title} if name in retyped else set()
+
         if problems:
             is_advised = "Stored(" in problems[0] or REDECLARE in problems[0]
             advice = "For any other change," if is_advised else "Undo the change, or"
@@ -494,7 +549,10 @@ class Lineage:
         return self.mismatch(name, version, active) if 0 < version < active else None
 
     def mismatch(self, name: str, wanted: int, active: int) -> RaftException:
-        """The error for a call that belongs to another version than the state."""
+        """Return the error for a call that belongs to another version than the state.
+
+        It is TryAgain if the coming migration will let the call run, and otherwise a CommandError.
+        """
         text = f"'{name}' of version {wanted} was not executed: {self.name} has version {active}"
         newest = self.newest.methods.get(name) if active < self.newest.version else None
         if wanted < active and not (newest and newest.serves(wanted)):
@@ -503,7 +561,7 @@ class Lineage:
         return TryAgain(f"{text}; {reason}")
 
     def admit(self, release: Release, method: Method, called: str) -> bool:
-        """Raise unless a call may run `method` now; see `CommandRun`.
+        """Raise unless a call by the name `called` may run `method` now. Returns as `stamp` does.
 
         For a write the verdict depends on replicated data alone, so all nodes reach the same one.
         """
@@ -520,19 +578,22 @@ class Lineage:
         return self.admit_pin(release, method, called)
 
     def admit_pin(self, release: Release, method: Method, called: str) -> bool:
-        """The last part of `admit`: check the version in a pinned name, and stamp the state."""
+        """The end of `admit`: check the version in a name like "seats.sell@2", and `stamp`."""
         if "@" in called:
             self.check_pin(method, release.version, int(called.partition("@")[2]))
         return self.stamp(release)
 
     def check_pin(self, method: Method, version: int, wanted: int) -> None:
-        """Raise unless a method of `version` has the meaning that its caller wants.
+        """Raise unless a method of `version` means what it meant in the version `wanted`.
 
-        A caller sends its `since`. So a class with `since=2` also serves version 1, if the class
-        of version 2 has `since=1`, and the other way round.
+        `since=1` promises that a command has meant the same since version 1, and a caller sends its
+        own `since` as `wanted`. Two classes' promises combine. If version 3 has `since=2` and
+        version 2 has `since=1`, then version 3 serves callers that want 1. Likewise, a later class
+        can vouch for the one in charge.
         """
         rules = self.transaction.current_rules()
-        if not rules.computes_writes:  # all nodes run it, with or without a class
+        if not rules.computes_writes:
+            # Every node runs this call, so the verdict must not depend on its other classes.
             fits = method.since <= wanted
         elif not rules.refuses_renumbered_calls and method.since == wanted:
             fits = True  # this may be a caller of the same class, on the release before
@@ -549,16 +610,22 @@ class Lineage:
             raise self.mismatch(method.name, wanted, version)
 
     def admit_other(self, caller: Lineage, wanted: int) -> Machine:
-        """The machine in charge, for a command of another one that names version `wanted`."""
+        """Return the machine in charge, for `self.other(...)` in a command of `caller`.
+
+        `wanted` is the version of the class that the command names. Raises TryAgain.
+        """
         transaction = self.transaction
         active = self.active
         # While this machine is rolled out, an unchanged caller names its new class on some nodes
         # and its old class on others. All of them must run the old one.
         least = min(wanted, caller.entry.needs.get(self.name, 1))
         if transaction.command.endswith(".migrate") and transaction.rules.computes_writes:
-            least = wanted  # or a converter of this machine would convert its cents once more
+            # `migrate` needs the new class. If it stored cents in the old one, that machine's
+            # converter would take them for euros, and convert them once more.
+            least = wanted
         if not least <= active <= wanted or active not in self.releases:
             raise self.other_mismatch(wanted)
+
         if transaction.is_write:
             self.check_writable(transaction.command)
             self.stamp(self.releases[active])

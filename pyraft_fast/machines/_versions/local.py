@@ -19,9 +19,8 @@ from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.lineage import Job, Lineage
 from pyraft_fast.machines._versions.release import Release
 
-ATTEMPTS_MAX: Final = (
-    10  # of a machine's jobs that end with TryAgain; a leader would go on for ever
-)
+# How often a machine's jobs may end with TryAgain. A real leader would go on for ever.
+ATTEMPTS_MAX: Final = 10
 
 
 def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[Any]]:
@@ -48,6 +47,7 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
             is_busy |= driver.take_turn()
             if not host.proposed:
                 continue
+
             yield host.proposed.pop()
             if lineage.entry.serial == before.serial:
                 raise CommandError(f"{lineage.name}: no majority took the migration")
@@ -69,6 +69,7 @@ class LocalHost:
     folder = ""
 
     def __init__(self) -> None:
+        # It also stands in for the node's logging and for the event loop's clock.
         self.host: Any = self
         self.loop: Any = self
         self.proposed: list[list[Any]] = []
@@ -77,7 +78,7 @@ class LocalHost:
         return 0.0
 
     def log_info(self, text: str) -> None:
-        """The caller gets a failure as an exception."""
+        """Log nothing. The caller of `local_entries` gets a failure as an exception."""
 
     log_warn = log_error = log_info
 

@@ -1,8 +1,10 @@
 """Tells which of two releases should run a write: the one that knows the added fields.
 
-Old code cannot know that `replace(order, state="sent")` keeps a newer `paid`, and that a new
-`Order(...)` under the same key does not. So nodes with different classes exchange their *outlines*,
-and the stage lets the newer release run the calls of the older one.
+Suppose a release adds `paid` to `Order`, and the leader still has the old class. Old code cannot
+know that `replace(order, state="sent")` keeps `paid`, and that a new `Order(...)` under the same
+key does not. So nodes with different classes exchange *outlines*, which list their fields and the
+signatures of their writes. The write pipeline then lets the newer release run the older one's
+calls.
 
 A release that only removes a field is not newer in this sense, and neither is the one before it.
 """
@@ -29,12 +31,12 @@ OWN: Final = ""  # in place of this node's id
 
 
 class Signature(msgspec.Struct, array_like=True):
-    """How a write is called. `code` is its share in the code of a batch; see `Executor.codes`."""
+    """The parameters and the answer of a write."""
 
-    code: int
+    code: int  # a checksum of its types; a batch carries 1 plus the sum for its calls
     version: int
-    since: int
-    least: int
+    since: int  # the version since which it has meant the same
+    least: int  # the number of required arguments
     parameters: list[tuple[str, Type]]  # a variadic one comes last, with a star before its name
     answer: Type
     renames: list[dict[str, str]]  # what `Stored` has named in the answer and in each parameter
@@ -72,7 +74,7 @@ class Outline(msgspec.Struct, array_like=True):
 
 
 class Outlines(PeerReleases):
-    """See the base class for what its methods mean."""
+    """The outlines of this node and its peers. `PeerReleases` documents the public methods."""
 
     def __init__(
         self, lineages: Callable[[], Mapping[str, Lineage]], codes: Mapping[str, int]
@@ -83,7 +85,7 @@ class Outlines(PeerReleases):
         self._encoded = b""  # this node's
         self._in_charge: dict[str, int] | None = None  # the versions in this node's outline
         self._entries: list[catalog.CatalogEntry] = []  # on which `_verdicts` rest
-        self._verdicts: dict[tuple[str, str, str], bool] = {}  # of `_may_run`
+        self._verdicts: dict[tuple[str, str, str], bool] = {}  # the cached results of `_may_run`
 
     def own(self) -> bytes:
         self._refresh()
@@ -107,7 +109,11 @@ class Outlines(PeerReleases):
         return min(self._newer_than_sender(nids, names, code), default="")
 
     def _newer_than_sender(self, nids: Iterable[str], names: Sequence[str], code: int) -> list[str]:
-        """A batch does not name its release, but only that release's signatures give its code."""
+        """Return those of `nids` that are newer than a batch's sender, and accept all its calls.
+
+        A batch does not name its release. We find that as the outline whose signatures add up to
+        the batch's `code`.
+        """
         self._refresh()
         for sender, outline in self._outlines.items():  # this node comes first
             if _code_of(outline, names) == code:
@@ -163,6 +169,7 @@ class Outlines(PeerReleases):
             for name, lineage in lineages.items()
             if not lineage.conflict and lineage.active in lineage.releases
         }
+
         if in_charge != self._in_charge:
             outline = self._outlines[OWN] = self._outline_of(in_charge)
             packed = msgspec.msgpack.encode(outline, order="deterministic")

@@ -33,12 +33,12 @@ class Plan:
         self.lineage = lineage
         self.release = release
         self.stored = stored
-        self.source = lineage.version
+        self.source = lineage.version  # the stored version
         self.steps = release.shape.steps  # the converters, by the field that gets their result
         self.drops = release.shape.drops
         self.runs_migrate = release.runs_migrate(self.source)
 
-        # These two name stores.
+        # The titles of the stores to empty, and the pairs to swap for tables that change fields.
         self.dropped = [self.title(name) for name in self.drops]
         self.renames = [
             [self.title(name), self.title(step.source)]
@@ -114,6 +114,7 @@ class Plan:
             )
 
     def _check_unclaimed_converters(self) -> None:
+        """Refuse to leave a field unconverted whose `@converts` the class has not picked up."""
         shape = self.release.shape
         kept = {*map(shape.attribute, self.kept_fields())}
         for name in sorted(unclaimed_fields(shape.kind) & kept):
@@ -153,6 +154,7 @@ class Plan:
                 )
 
     def _check_converter(self, name: str) -> None:
+        """Refuse a converter that would misread its field's stored values or keys."""
         step = self.steps[name]
         if step.source not in self.stored.schema:
             raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
@@ -191,7 +193,7 @@ class Plan:
         return problems or reuses(source, self.stored.withdrawn_from(source), names)
 
     def _check_drops(self) -> None:
-        """Refuse to delete whole records where the class has only lost some of their fields."""
+        """Refuse a `drops` that would delete nothing, or far more than its author seems to mean."""
         for stored, attribute in self.release.shape.stated.items():
             if (
                 attribute in self.drops
@@ -199,6 +201,8 @@ class Plan:
                 and attribute not in self.stored.schema
             ):
                 raise CommandError(f"drops takes stored names, and {attribute} is {stored!r} there")
+
+        # If the class has only lost some fields of a record, those were meant, and not the records.
         for name in filter(self.holds, self.drops):
             old = record_fields(name, self.stored.schema[name])
             new = record_fields(name, self.release.schema.get(name, {}))
@@ -224,6 +228,8 @@ def _fields_changed_by_both(base: Release, later: Release) -> set[str] | None:
     first, second = set(base.shape.steps), set(later.shape.steps)
     if base.version == 1 or issubclass(later.shape.kind, base.shape.kind):
         return first & second
+
+    # A `migrate` on one side may have touched any field that the other side converts.
     base_migrates = base.runs_migrate(base.version - 1)
     later_migrates = later.runs_migrate(later.version - 1)
     if base_migrates and later_migrates and not (first or second):

@@ -1,7 +1,8 @@
 """The kinds of problems that hold up a migration.
 
-The catalog stores a problem as text, which other releases read and write too. Only this module
-knows the phrases that give its kind.
+When a migration fails, the leader stores the reason in the catalog. Operators read it, and the next
+attempt depends on it, even under another leader. It is stored only as text, which other releases
+read and write too. So the phrases below must not change, and only this module knows them.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _ENDED_EARLY: Final = "its process ended early"
 class Problem(Flag):
     """A failure, and its cause if that changes the next attempt."""
 
-    FAILED = auto()  # the machine's own migration
+    FAILED = auto()  # the machine's own migration has failed
     NEEDS_OTHER = auto()  # it calls a version that another machine has yet to reach
     ENDED_EARLY = auto()  # its child process died, so it must not run in the node's own
 

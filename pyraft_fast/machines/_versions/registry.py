@@ -1,4 +1,13 @@
-"""The versions of all machines of one node, as its serving side and its tools use them."""
+"""The entry point to this package: the versions of all machines of one node.
+
+The serving code knows only the interface `MachineVersions`. Through it, a node announces its
+classes (`examine`), drives migrations while it leads (`drive`), applies their log entries
+(`apply`), and reports on them (`standing`, `report`). Most of that is passed on to each machine's
+`Lineage` or `MigrationDriver`. Timers are read here too, since only the class in charge can read
+them.
+
+A node's *offers* are the classes that it has announced, by machine and version.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +42,7 @@ OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it
 
 
 class Registry(MachineVersions):
-    """See the base class for what its methods mean."""
+    """Holds the lineages and their drivers. `MachineVersions` documents the inherited methods."""
 
     def __init__(
         self, transaction: MachineTransaction, executor: Executor, old_logs: OldLogs
@@ -45,7 +54,7 @@ class Registry(MachineVersions):
         self.releases = Outlines(lambda: self.lineages, executor.codes)
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
-        self._has_versions = False
+        self._has_versions = False  # whether any class has a version above 1
         self.is_driven = True  # a test cluster uses `local_entries` instead
 
     def add(self, lineage: Lineage) -> None:
@@ -119,7 +128,11 @@ class Registry(MachineVersions):
         return open_questions(self._transaction.databases, self.lineages)
 
     def awaited_by(self, lineage: Lineage) -> str:
-        """If a machine is new, another whose `migrate` is due and may fill it. Otherwise ""."""
+        """Return the machine for whose migration a new machine must wait, or "".
+
+        A release may move data into a new machine, from the `migrate` of an old one. Until that has
+        run, the new machine would seem empty to its callers.
+        """
         if lineage.entry.version or lineage.next or lineage.name in OURS:
             return ""
         if self._has_versions:
@@ -146,9 +159,10 @@ class Registry(MachineVersions):
     def _read_timers(
         self, look: Callable[[Any], Iterable[Any]], is_strict: bool = False
     ) -> list[tuple[str, Any]]:
-        """The results of `look` for each field of timers, with the name of its hidden write.
+        """Call `look` on each field of timers, as a read, and return all that it yields.
 
-        A field that this node cannot read now is left out, or with `is_strict`, raises TryAgain.
+        Each result is paired with the name of the internal write that fires that field's timers. A
+        field that this node cannot read now is left out, or with `is_strict`, raises TryAgain.
         """
         timers: list[tuple[str, Any]] = []
         for lineage in self.lineages.values():
@@ -159,6 +173,7 @@ class Registry(MachineVersions):
                 raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
             if release is None:
                 continue
+
             for field, method in release.shape.timers.items():
                 self._transaction.begin(method.name, False, False)
                 try:
@@ -243,6 +258,8 @@ class Registry(MachineVersions):
     def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
         if name == MIGRATE:
             return self.apply
+
+        # In old logs, every node runs the migration, so an entry names the class that it needs.
         known = [
             release.step_name
             for each in self.lineages.values()
@@ -255,12 +272,14 @@ class Registry(MachineVersions):
 
     def apply(self, node: Any, words: list[Any]) -> None:
         """Apply one of the log entries of `steps`."""
-        if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
+        # Tools and forked copies have no write pipeline, so they compute the switch right here.
+        if words[0] == COMPUTED_STEP:
             self.executor.begin([])
             result = self.executor.run(words, lambda name, error: CommandError(repr(error)))
             self.executor.end()
             self.executor.apply(words, unpack_result(result.data))
             return
+
         self._transaction.follow_level()
         if self._transaction.rules.computes_writes:
             MigrationSteps(self._transaction, words[1], self.lineages).apply(*words[2:])
@@ -268,7 +287,10 @@ class Registry(MachineVersions):
             self._old_logs.apply_step(self._transaction, self.lineages, words)
 
     def compute_switch(self, words: list[Any]) -> dict[str, Any]:
-        """Run the program's part of the step `switched`, unless another node has prepared it."""
+        """Run the converters and `migrate` for the switch, and return the converted values.
+
+        The write pipeline calls this. Raises TryAgain unless this node has prepared that very step.
+        """
         lineage = self.lineages[words[1]]
         if lineage.migration is None or lineage.entry.serial != words[2]:
             raise TryAgain("another step came first")
@@ -276,7 +298,7 @@ class Registry(MachineVersions):
         return values
 
     def finish_switch(self, words: list[Any], values: Any, store_changes: Any) -> None:
-        """Apply that step with its result."""
+        """Apply the switch's log entry, with the result of `compute_switch`."""
         MigrationSteps(self._transaction, words[1], self.lineages).apply(
             *words[2:], values, store_changes
         )
@@ -286,6 +308,7 @@ class Registry(MachineVersions):
         return local_entries(list(lineages) or self.in_order(), self.executor)
 
     def _migrate_all(self) -> None:
+        """Run all due migrations without the log. Only a forked copy may, as a rehearsal."""
         due = [lineage for lineage in self.in_order() if lineage.next]
         for words in self.local_entries(*due):
             self.apply(None, words)
@@ -308,15 +331,17 @@ class Registry(MachineVersions):
                 doing.append(f"{name}: {progress}")
             if reason := self._why_waiting(lineage):
                 waiting.append(f"{name} waits for {reason}")
+
         fields = {"migrations_failed": failed, "migrations": doing, "machines_waiting": waiting}
         fields["machines_refused"] = self.conflicts()
         return {name: " ".join("; ".join(texts).split()) for name, texts in fields.items()}
 
     def _why_waiting(self, lineage: Lineage) -> str:
-        """The migration without which this node's own calls are refused, but not those of others.
+        """Name the migration until which this program's calls to a machine are all refused, or "".
 
-        Load balancers avoid such a node. Once all nodes have the release, none is better than
-        another, and a slow or failed migration must not leave the clients without any.
+        Load balancers avoid such a node, since nodes with the old release can still serve. Once all
+        nodes have the new one, we return "": none is better than another, and a slow or failed
+        migration must not leave the clients without any.
         """
         if awaited := lineage.awaited():
             return "" if self._is_rolled_out(awaited) else f"the migration of {awaited}"
@@ -347,6 +372,7 @@ class Registry(MachineVersions):
             shared = set.intersection(
                 *({(at, offer.code) for at, offer in known.items()} for known in offers.values())
             )
+
             conflict = self.lineages[name].conflict if name in self.lineages else ""
             machines[name] = {
                 "version": version,

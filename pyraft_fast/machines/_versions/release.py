@@ -1,4 +1,9 @@
-"""One version of a machine on a node, and what its class means for the stored data."""
+"""One version of a machine on a node, and what its class means for the stored data.
+
+A `Release` answers two kinds of questions. Can this class use the data that a catalog entry
+describes (`losses`, `timer_losses`, `misread_calls`)? And does another node have the same class
+(`code`, `types`)? The `Lineage` and the driver act on the answers.
+"""
 
 from __future__ import annotations
 
@@ -50,6 +55,8 @@ def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
             raise ConfigError(f"{kind.__name__} needs a higher version than {earlier.__name__}")
         classes.update(classes_of(earlier))
     classes.update((cls.machine_version or 1, cls) for cls in (*kind.machine_earlier, kind))
+
+    # A base class that `earlier` skips joins the chain if its converters are needed.
     for base in kind.__mro__[1:]:
         if min(classes) < getattr(base, "machine_version", 0) < version and _relies_on(kind, base):
             classes.setdefault(base.machine_version, base)  # type: ignore[attr-defined]
@@ -68,14 +75,15 @@ def _relies_on(kind: type[Machine], base: Any) -> bool:
 
 
 class Release:
-    """One version of a machine on one node."""
+    """One class of a machine, with its instance and its tables on this node."""
 
     def __init__(self, machine: Machine, former_shape: Callable[[Shape], Shape]) -> None:
         self.machine = machine
         self.shape = shape_of(type(machine))
         self.current = Description(self.shape, is_former=False)
-        self.has_former_entry = False  # its lineage keeps this up to date
+        self.has_former_entry = False  # whether the catalog has the `former` kind of description
         self._former_shape = former_shape
+
         self.version = self.shape.version
         methods = (*self.shape.methods.values(), *self.shape.timers.values())
         self.methods = {method.name: method for method in methods}
@@ -83,19 +91,23 @@ class Release:
             name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
         }
         self.kinds = Kinds(getattr(machine, "__raft_kind__", ""), sorted(self.shape.timers))
+
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
         # The version that `migrate` was written for; 0 if it comes from a general base class.
         owner = next(vars(cls) for cls in self.shape.kind.__mro__ if "migrate" in vars(cls))
         stated = owner.get("machine_version", 0)
         is_own = owner.get("machine_name") == machine.machine_name and stated > 1
         self._migrate_version: int = stated if is_own else 0
+
         forms = self.shape.value_forms
-        self.dropped = {  # paths, with their fields
+        # The fields of records that `drops` names, as in {"users[].phone": "users"}.
+        self.dropped = {
             name + "[]" * (name in self.tables) + path: name
             for name, form in forms.items()
             for path in form.traits.dropped
         }
         steps = self.shape.steps
+        # The machine's fields that the migration to this class converts, moves or deletes.
         self.migrated = {*steps, *(step.source for step in steps.values()), *self.shape.drops}
 
     def part_of(self, field: str) -> StoreView:
@@ -103,7 +115,7 @@ class Release:
         return self.tables.get(field, self.machine._fields)
 
     def awaits_defaults(self) -> bool:
-        """Whether a value lacks a generated default. If so, the node has the defaults stored."""
+        """Whether a value still lacks a generated default. If so, we ask for it to be stored."""
         for field in self.with_generated:
             if self._lacks_generated(field):
                 try:
@@ -120,7 +132,8 @@ class Release:
         if not view.is_incomplete:
             return False
         names = reversed(dict.keys(view.data)) if field in self.tables else [field]
-        for name in names:  # the last ones are filled last
+        # Filling goes from first to last, so we find an incomplete item soonest from the end.
+        for name in names:
             if (stored := get_untracked(view.data, name)) is not None:
                 view.form_of(name).fetch(stored, notes)
             if notes.lacks_generated:
@@ -128,7 +141,11 @@ class Release:
         return False
 
     def recorded_generated(self, stored: catalog.CatalogEntry) -> set[str]:
-        """The fields with generated defaults that all nodes have had, and with nothing to drop."""
+        """Return the fields whose generated defaults can be stored even during a rollout.
+
+        The catalog must know each such default's field, which shows that all nodes have had it.
+        Fields in which this class drops something are left out.
+        """
         recorded = set()
         for name in stored.schema.keys() & {*self.with_generated} - {*self.dropped.values()}:
             known = {path.rpartition(".")[2] for path in record_fields("", stored.schema[name])}
@@ -176,7 +193,7 @@ class Release:
 
     @property
     def labels(self) -> dict[str, Labels]:
-        """See `Description`."""
+        """The stored values of enum members and the stored names of attributes, by field."""
         return self.description.labels
 
     @property
@@ -186,23 +203,26 @@ class Release:
 
     @property
     def with_generated(self) -> list[str]:
-        """Those of them where it may be a generated one."""
+        """The fields whose values may lack a generated default."""
         return self.description.with_generated
 
     @property
     def secrets(self) -> list[str]:
-        """See `Description`."""
+        """The parameters and fields whose values `pyraft-fast log` must hide."""
         return self.current.secrets
 
     @cached_property
     def former_checksum(self) -> int | None:
-        """The checksum that it had below level 9, if that is another one and is cheap to find."""
+        """The checksum of the `former` description, to recognise a rollback across level 9.
+
+        It is None if it equals the current one, or if a type is too large to describe in that way.
+        """
         if any(homes_in(form.codec) for form in self.shape.forms):
             return None
         return None if self.former.checksum == self.current.checksum else self.former.checksum
 
     def parsed_texts(self, field: str, stored: catalog.CatalogEntry) -> list[str]:
-        """The texts that were stored as they came, and that this class would parse."""
+        """Return a loss for each stored `str` that this class would rewrite, as `HttpUrl` does."""
         start = field + "[]" * (field in self.tables)
         before = stored.texts.get(field, {})
         return [
@@ -212,7 +232,11 @@ class Release:
         ]
 
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
-        """Why this class cannot use a field that was stored as an entry describes it."""
+        """Return why this class cannot use a field as the catalog describes it; empty if it can.
+
+        We compare the types first, and then what their values stand for. Without `may_grow`, even a
+        wider type or a new field with a default is a loss.
+        """
         rules = self.machine._work.current_rules()
         if field not in stored.schema or (may_grow and rules.computes_writes):
             evolution = self.evolution(field, stored)
@@ -224,6 +248,7 @@ class Release:
                 ]
         else:
             problems = losses(field, stored.schema[field], self.schema.get(field), may_grow)
+
         own = self.labels.get(field, {})
         problems = problems or relabelings(field, stored.labels.get(field, {}), own)
         problems = problems or self.parsed_texts(field, stored)
@@ -259,13 +284,15 @@ class Release:
         new = self.schema
         stated = self.shape.stated if form is None else form.traits.stated
         evolution = Evolution(stored.removed, stated, self.dropped)
-        if old is None:
+
+        if old is None:  # the field is new, or returns after a removal
             evolution.bring_back(field, new[field])
         elif field in new:
             evolution.compare_field(field, old, new[field])
-        elif self.version != stored.version:
+        elif self.version != stored.version:  # a migration must convert or drop it
             evolution.losses += differences(field, old, None)
         else:
+            # The field is removed within a version, so check whether it may have been renamed.
             heirs = self.shape.timers if is_timers(old) else new
             came = {name: new[name] for name in heirs if name not in stored.schema}
             evolution.remove("", field, old, came, len(stored.schema.keys() - new))
@@ -303,7 +330,10 @@ class Release:
 
     @cached_property
     def types(self) -> dict[str, Any]:
-        """For each write, the types that a node must know to lose no part of a value."""
+        """For each write, the types that a node must know to lose no part of a value.
+
+        Their checksum travels with a batch, and shows whether its sender has the same types.
+        """
         return {
             name: [
                 self.current.schema,

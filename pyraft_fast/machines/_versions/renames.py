@@ -1,7 +1,11 @@
-"""Asks a release that removes one field and adds another which of two things it means.
+"""Notices a release that removes one field and adds another, and asks whether it is a rename.
 
-If the field was renamed or moved, the new one would seem empty. The names, types and machines of
-the two do not matter. `Stored(name=...)` on the new field is an answer, and so is `drops`.
+Suppose `title` vanishes and `headline` appears. If the author meant to rename or move the field,
+every headline would seem empty. `evolution` refuses the likely cases. This module covers all other
+pairs, whatever their names, types and machines, so it only produces a message. The node logs that,
+and the check of a release reports it.
+
+`Stored(name=...)` on the new field answers the question, and so does `drops` for the old one.
 """
 
 from __future__ import annotations
@@ -31,12 +35,14 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
         if release is not None:
             removed += _removed(lineage, release)
             added.update(_added(lineage, release))
+
     # The catalog keeps a machine that is long gone, so its fields count only if they reappear.
     added_fields = {path.partition(".")[2] for path in added}
     for name in sorted(databases.enter(MACHINES).data.keys() - lineages.keys()):
         if any(store.data for store in catalog.stores_of(databases, name)):
             fields = catalog.entry_of(databases, name).schema
             removed += [f"{name}.{field}" for field in fields if field in added_fields]
+
     if not (removed and added):
         return []
     example = min(added)
@@ -68,6 +74,7 @@ def _is_ready_made(release: Release) -> bool:
 
 
 def _removed(lineage: Lineage, release: Release) -> Iterator[str]:
+    """Yield the paths that the class no longer declares, and neither converts nor drops."""
     entry = lineage.entry
     for field in entry.schema:
         if _is_migrated(lineage, release, field) or not lineage.holds(field, entry.schema):
@@ -78,6 +85,7 @@ def _removed(lineage: Lineage, release: Release) -> Iterator[str]:
 
 
 def _added(lineage: Lineage, release: Release) -> Iterator[tuple[str, Type]]:
+    """Yield the path and type of each new field, unless the class says where it comes from."""
     entry = lineage.entry
     for field, described in release.schema.items():
         if _is_migrated(lineage, release, field):

@@ -1,4 +1,4 @@
-"""Checks what a migration would leave behind. They look at its changes before those are captured.
+"""Checks the state that a migration would leave, after `migrate` and before anything is logged.
 
 `plan` cannot make these checks, because `migrate` may put things right: it may clear a dict whose
 type has changed, or replace the timers that wait. All of them raise CommandError.
@@ -17,7 +17,11 @@ from pyraft_fast.machines._versions.schema import (
 
 
 def _is_replaced(view: StoreView, name: str) -> bool:
-    """Whether an item was set or removed. Merely fetching it as a new type also changes it."""
+    """Whether `migrate` has assigned or removed an item.
+
+    Being in `changes` is not enough. An item that was only fetched (it is `held`) gets there too if
+    the new type encodes it differently.
+    """
     return name in view.set_names or (name in view.changes and name not in view.held)
 
 
@@ -40,7 +44,11 @@ def check_losses(plan: Plan) -> None:
 
 
 def check_timers(plan: Plan) -> None:
-    """Refuse to let a timer's 50 euros arrive at a write that takes cents now."""
+    """Refuse to let a timer's 50 euros arrive at a write that takes cents now.
+
+    A waiting timer is a call of the old version. Its write's `since` must cover that version,
+    unless a converter or `migrate` has dealt with the timer.
+    """
     shape = plan.release.shape
     kept = {name for name, method in shape.methods.items() if method.serves(plan.source)}
     for field in sorted(shape.timers.keys() - {*plan.steps, *plan.drops}):

@@ -1,10 +1,21 @@
 """The types that a machine's state was stored with, and how a class differs from them.
 
-A type is described as JSON: an object with one entry per alternative of the type. `int | None` is
-`{"int": {}, "None": {}}`, and a dataclass is `{"record": {".price": {"int": {}}}}`. Names of
-classes appear only where they are stored, so classes can be renamed and moved.
+The class that wrote the data may be gone, so the catalog describes its types as JSON. A type is an
+object with one entry for each *alternative*, which maps that alternative's *parts* to their types:
 
-With `is_former`, a function gives what release 0.8 records; see `description`.
+    int | None         {"int": {}, "None": {}}
+    list[str]          {"list": {"[]": {"str": {}}}}
+    a dataclass        {"record": {".price": {"int": {}}, ".note?": {"str": {}}}}
+    a machine's dict   {"table": {".keys()": {"str": {}}, "[]": {"int": {}}}}
+
+A "?" marks a field with a default. Joining the parts gives a path. Names of classes appear only
+where they are stored, so classes can be renamed and moved.
+
+Types are not enough: if PAID = 1 and HELD = 2 swap their numbers, the type stays the same. So the
+catalog also has *labels*, which say what each name in the program stands for in the data. Their
+texts are both stored and shown in messages, so they must not be reworded.
+
+With `is_former`, a function gives what pyraft-fast 0.8 records; see `description`.
 """
 
 from __future__ import annotations
@@ -75,12 +86,16 @@ def stored_type(form: ValueType, is_former: bool = False) -> Type:
 
 
 def describe(root: Codec, is_former: bool = False) -> Type:
-    """One type."""
+    """Return the JSON description of the type that a codec handles."""
     return _describe(root, "", (), Unfolding(root, is_former))
 
 
 def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Unfolding) -> Type:
-    """`outer` are the records that contain the type."""
+    """Describe the type at the path `label`, which lies inside the records `outer`.
+
+    `unfolding` decides where a record is written out. Elsewhere it becomes a reference, which
+    `alignment` resolves.
+    """
     number = unfolding.numbers.get(codec)
     if isinstance(codec, RecordCodec):
         if not unfolding.enters(codec, label, outer):
@@ -88,11 +103,13 @@ def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Unf
                 return {f"enclosing record {outer.index(codec)}": {}}
             return {"record": {f"{REFERS}{number}": {}}}
         outer = (*outer, codec)
+
     parts = [
         (step, _describe(step.codec, label + step.label, outer, unfolding))
         for step in steps_of(codec)
     ]
     by_path = {step.path: inner for step, inner in parts}
+
     match codec:
         case Members():
             return {repr(data): {} for data in codec.values + [None] * codec.is_optional}
@@ -124,6 +141,7 @@ def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Unf
 
 
 def _names(info: Any) -> list[str]:
+    """Return the alternatives of a scalar. Each value of an enum or a Literal is one."""
     if isinstance(info, kinds.EnumType):
         return [repr(member.value) for member in info.cls.__members__.values()]
     if isinstance(info, kinds.LiteralType):
@@ -169,7 +187,7 @@ def labels(
 
 
 def _meanings(codec: Codec) -> dict[str, str]:
-    """The labels that release 0.8 lacks."""
+    """Return the labels for enums with codecs of their own, and for tagged unions."""
     if isinstance(codec, Members):
         return {name: repr(data) for name, data in codec.names.items()}
     if isinstance(codec, RecordCodec) and issubclass(codec.cls, Enum):
@@ -180,7 +198,10 @@ def _meanings(codec: Codec) -> dict[str, str]:
 
 
 def _positions(union: Tagged) -> dict[str, str]:
-    """In `list[Payment] | list[Refund]`, the tag says only that it is the second list."""
+    """Label the alternatives of a union by their positions, so that reordering them is noticed.
+
+    In `list[Payment] | list[Refund]`, the stored tag "list+" says only that it is the second list.
+    """
     found: dict[str, str] = {}
     for tag, codec in union.alternatives.items():
         kind = tag.rstrip("+")
@@ -217,7 +238,10 @@ def texts_in(root: Codec, is_former: bool) -> dict[str, bool]:
 
 
 def relabelings(where: str, old: Labels, new: Labels, kept: str = "stored") -> list[str]:
-    """The names that would stand for other data. Renaming a member of an enum changes none."""
+    """Return a loss for each name that would stand for other data, as when PAID goes from 1 to 2.
+
+    Renaming a member of an enum is no such change. `kept` is the verb for the message.
+    """
     return [
         f"{where}{path} has {name} {kept} as {stored}, but declared as {new[path][name]}"
         for path, names in old.items()
@@ -251,7 +275,7 @@ def renamings(old: Labels, new: Labels) -> list[str]:
 
 
 def withdrawn(old: list[Labels], new: Labels) -> Labels:
-    """The numbered members that `new` lacks, with or without their field. Data may hold them."""
+    """Return the numbered enum members in `old` whose numbers `new` lacks. Data may hold them."""
     found: Labels = {}
     for path, names in (pair for labels in old for pair in labels.items()):
         for name, stored in names.items():
@@ -261,7 +285,7 @@ def withdrawn(old: list[Labels], new: Labels) -> Labels:
 
 
 def reuses(where: str, lost: Labels, new: Labels) -> list[str]:
-    """The numbers of withdrawn members that would stand for others."""
+    """Return a loss for each `withdrawn` member whose number `new` gives to another."""
     return [
         f"{where}{path} may hold {name} as {stored}, from a release that was rolled back; "
         f"{REDECLARE}"
@@ -272,7 +296,11 @@ def reuses(where: str, lost: Labels, new: Labels) -> list[str]:
 
 
 def _readings(codec: Codec) -> dict[str, str]:
-    """Labels for the fields of a record, or for how 24 is read: msgspec may take it for a time."""
+    """Return the labels that stand in for an argument's schema.
+
+    They name a record's fields, and tell numbers from times. If `hours: int` became a timedelta, a
+    waiting timer's 24 would be read as seconds, without any error.
+    """
     if isinstance(codec, RecordCodec):
         return {
             FIELD + field.stored_name: f"number {at}" if codec.is_array else "named"

@@ -3,6 +3,16 @@
 An entry is `[name, machine, serial, step, *arguments]`, and `step` is a method of `MigrationSteps`.
 It takes effect only if the catalog entry still has that serial, so a step that is proposed twice,
 or by two leaders, runs once.
+
+Methods are looked up by the name in the log, so they cannot be renamed. The usual sequences are:
+
+    a new class of the same version    note, fill ..., filled
+    a small migration                  switched
+    large converters                   load ..., switched, move ...
+    a large `migrate`                  note (freeze), load ..., replace
+
+Afterwards, `discard` empties the spare stores. No step runs a converter or `migrate`, so a node can
+apply them all without the machine's class.
 """
 
 from __future__ import annotations
@@ -47,7 +57,9 @@ class MigrationSteps:
         self._machine = machine
         self._lineages = lineages
         self._entry = entry_of(transaction.databases, machine)
-        self._commands: dict[str, Any] | None = None  # their new meanings, after a switch
+        # A step that switches the version sets this, to the changes that it makes to the agreed
+        # versions of commands. Only old logs have any.
+        self._commands: dict[str, Any] | None = None
 
     def apply(self, serial: int, step: str, *arguments: Any) -> None:
         """Run a step, unless another one came first."""
@@ -55,8 +67,10 @@ class MigrationSteps:
         if step == DEFAULTS_STEP:
             self._store_defaults(serial, *arguments)
             return
-        if serial != before.serial or not hasattr(self, step):  # or it was made for another level
+        # A step that this class lacks was proposed for another level.
+        if serial != before.serial or not hasattr(self, step):
             return
+
         outdate(store)
         lineage = self._lineages.get(self._machine)
         usable = lineage and (lineage.active, lineage.conflict)
@@ -65,6 +79,7 @@ class MigrationSteps:
         self._databases.change(
             MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
         )
+
         if lineage is not None:
             lineage.last_step = [step, *arguments]
             lineage.follow_catalog()
@@ -87,15 +102,19 @@ class MigrationSteps:
                 store.agree(store.agreement)  # which looks at all machines, and renews their rows
 
     def note(self, data: bytes) -> CatalogEntry:
-        """Record a schema, a problem, or that the machine is frozen."""
-        entry = decode(data).but(converting=self._entry.converting)  # cursors follow the items
+        """Store the entry that the leader has sent, with a new schema, a problem or a freeze."""
+        # Only the steps that move items may change a conversion's progress.
+        entry = decode(data).but(converting=self._entry.converting)
         is_current = stored_version(self._databases, self._machine) in (0, entry.version)
         return entry if is_current else self._entry
 
     # Storing defaults; see `completion`
 
     def fill(self, title: str, items: list[Any]) -> CatalogEntry:
-        """Replace values by their complete form, unless a command has written them since."""
+        """Replace values by their complete form, unless a command has written them since.
+
+        `items` is a flat list of (name, old value or its hash, new value).
+        """
 
         def put(store: Store) -> None:
             for name, old, new in zip(items[::3], items[1::3], items[2::3], strict=True):
@@ -108,13 +127,20 @@ class MigrationSteps:
         return self._entry
 
     def _store_defaults(self, version: int, title: str, items: list[Any]) -> None:
-        """A `fill` from any node. It leaves the serial alone, or reads would hold up the leader."""
+        """Apply a `fill` that any node may send for its reads; see `default_writer`.
+
+        It leaves the serial alone. Otherwise each one would void the leader's step that is under
+        way.
+        """
         if version == stored_version(self._databases, self._machine) and not self._entry.is_frozen:
             outdate(self._transaction.store)
             self.fill(title, items)
 
     def filled(self, field: str, has_generated: bool, *dropped: str) -> CatalogEntry:
-        """Record that a field is complete. Readers of changes have yet to see generated values."""
+        """Record that a field has all its defaults, and that the paths in `dropped` are deleted.
+
+        `fill` does not report to the feed. So with `has_generated`, the feed's readers start over.
+        """
         if has_generated and self._transaction.feed is not None:
             self._transaction.feed.replaced()
         removed = {path: kind for path, kind in self._entry.removed.items() if path not in dropped}
@@ -132,37 +158,44 @@ class MigrationSteps:
         values: dict[str, Any] | None,
         store_changes: Callable[[], None],
     ) -> CatalogEntry:
-        """Put the new version in charge. With `is_all`, move its values right away.
+        """Put the new version in charge. With `is_all`, move its values into place right away.
 
-        The stage adds the last two arguments: the converted values that were not sent before, or
-        None if the migration has failed, and a function that stores what `migrate` has changed.
+        The last two arguments come from the leader's run of the migration. `values` has the
+        converted values that were not sent ahead, or is None if that run has failed.
+        `store_changes` stores what `migrate` has changed.
         """
         if values is None:
             return self._entry
         entry = self._entry = decode(data)
         if self._machine in self._lineages:
             self._lineages[self._machine].stop_views()
+
         for title, items in values.items():
             self._databases.enter(title + SPARE).data.update(items)
         for first, other in renames:
             swap(self._databases, first, other)
         store_changes()
+        # Dropped tables become empty at once, and `discard` frees their items later.
         for title in entry.spare:
             swap(self._databases, title, title + SPARE)
+
         self._commands = {}
         for table in entry.converting if is_all else ():
             self._entry = self.move(table, sys.maxsize)
         return self._entry
 
     def move(self, table: str, count: int) -> CatalogEntry:
-        """Move some converted values from the spare store into their table."""
+        """Move some converted values from the spare store into their table.
+
+        The entry records the progress as a number up to END, at which the table is done.
+        """
         title = f"{self._machine}.{table}"
         spare = self._databases.enter(title + SPARE)
 
         def put(store: Store) -> int:
             for _ in range(min(len(spare.data), count)):
                 name, stored = spare.data.popitem()
-                if name in store.data:
+                if name in store.data:  # or else it was removed after it was converted
                     store.data.keep(name, stored)
             return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
 
@@ -174,9 +207,10 @@ class MigrationSteps:
     # Replacing the state by one that the leader has computed
 
     def load(self, title: str, items: list[Any]) -> CatalogEntry:
-        """Add items to the next contents of a store.
+        """Add items to a spare store, which holds the next contents of the store `title`.
 
-        They come as one flat list, because a list for each would set off full garbage collections.
+        They come as one flat list of (name, value, deadline), because a list for each item would
+        set off full garbage collections.
         """
 
         def put(store: Store) -> None:
@@ -204,7 +238,7 @@ class MigrationSteps:
         return decode(data).but(spare=self._entry.spare)
 
     def discard(self) -> CatalogEntry:
-        """Delete some items of a spare store."""
+        """Delete some items of a spare store. Freeing them all at once would stall the node."""
 
         def delete(store: Store) -> bool:
             for _ in range(min(len(store.data), 4 * thresholds.migrated_items_max)):
