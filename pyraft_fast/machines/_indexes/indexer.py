@@ -128,7 +128,7 @@ class Indexer(View):
 
     def add(self, order: Entries) -> None:
         """Add an index, before the first item."""
-        order.bit = 1 << len(self.orders) % 64  # indexes may share a bit
+        order.bit = 1 << (len(self.orders) % 64)  # indexes may share a bit
         self.orders.append(order)
         self._plain_columns.append((order.layout.plain_names, order.layout.kinds))
 
@@ -393,17 +393,20 @@ class Indexer(View):
                 if notes.lacks_generated or self._paths or self._is_irregular:
                     self._kept[name] = after
                 if self._failures and not self._has_warned:
-                    self._has_warned = True
-                    logger.warning(
-                        "an index leaves out %s[%.100r], and any other item like it: %s",
-                        self.table.title,
-                        name,
-                        self._failures[0],
-                    )
+                    self._warn_failed_property(name)
 
             end = self.end_of(name)
             for order in self.orders:
                 order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)
+
+    def _warn_failed_property(self, name: str) -> None:
+        self._has_warned = True
+        logger.warning(
+            "an index leaves out %s[%.100r], and any other item like it: %s",
+            self.table.title,
+            name,
+            self._failures[0],
+        )
 
     def _note_gaps(self, name: str, part: Any) -> None:
         for order in self.orders:
@@ -436,8 +439,8 @@ class Indexer(View):
                     table.fetch(name)
 
         # An item that lacks a generated default is sorted by a value that this node has made up.
-        is_open = self._incomplete and table.is_incomplete and table.value_codec.has_generated
-        if is_open and table.overlay is None:
+        lacks_default = self._incomplete and table.is_incomplete and table.value_codec.has_generated
+        if lacks_default and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
 
     def check_gaps(self, order: Entries, first: bytes, end: bytes, equal_fields: int) -> None:
@@ -459,9 +462,8 @@ class Indexer(View):
         if self._paths:
             for name, stored in self.table.changes.items():
                 # Items that failed before the index existed can still be edited.
-                if (failure := self._failure(stored)) and not self._failure(
-                    self.table.before(name)
-                ):
+                failure = self._failure(stored)
+                if failure and not self._failure(self.table.before(name)):
                     command = self.table.transaction.command
                     title = self.table.title
                     raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
@@ -484,7 +486,7 @@ class Indexer(View):
         """
         table = self.table
         changes = self.table.changes
-        owners: dict[bytes, list[str]] = {}
+        owners: dict[bytes, list[str]] = {}  # the changed items, by the prefixes that they get
         for name, stored in changes.items():
             if stored is not None:
                 if not self.is_ready or table.transaction.walk_max:
@@ -497,21 +499,27 @@ class Indexer(View):
 
         entries = self.staged(order)
         for prefix, names in owners.items():
-            stayed = filter(table.was_there, names)
-            kept = [name for name in stayed if prefix + self.end_of(name) in entries]
-            if kept == names:  # items that were equal before the index existed can still be edited
+            # Items that were equal before the index existed can still be edited.
+            existing = filter(table.was_there, names)
+            had_prefix = [name for name in existing if prefix + self.end_of(name) in entries]
+            if had_prefix == names:
                 continue
             if order.gaps:
                 self.check_gaps(order, prefix, prefix + TOP, len(order.layout.columns))
-            others = map(name_in, _all_between(entries, prefix, prefix + TOP))
-            unchanged = (n for n in others if n not in changes and table.was_there(n))
-            owner = next(unchanged, (kept or names)[0] if names[1:] else None)
-            if owner is not None:
-                key = table.key_of(owner)
-                error = Duplicate(
-                    f"another item of {table.title} has the same {order.layout.title}: the key "
-                    f"{key!r:.100}, in the index {order.name}"
-                )
-                error.index = order.name
-                error.key = key
-                raise error
+
+            # The error names the item that had these fields first, if there is one.
+            for other in map(name_in, _all_between(entries, prefix, prefix + TOP)):
+                if other not in changes and table.was_there(other):
+                    raise self._duplicate_error(order, other)
+            if len(names) > 1:
+                raise self._duplicate_error(order, (had_prefix or names)[0])
+
+    def _duplicate_error(self, order: Entries, owner: str) -> Duplicate:
+        key = self.table.key_of(owner)
+        error = Duplicate(
+            f"another item of {self.table.title} has the same {order.layout.title}: the key "
+            f"{key!r:.100}, in the index {order.name}"
+        )
+        error.index = order.name
+        error.key = key
+        return error

@@ -84,7 +84,8 @@ class OwnChanges:
         layer = self._layers.get(order)
         if layer is None:
             layer = self._layers[order] = OwnLayer(below)
-            layer.unseen, layer.has_due = set(self._changed), table.has_due()
+            layer.unseen = set(self._changed)
+            layer.has_due = table.has_due()
         if layer.unseen:
             for name in layer.unseen:
                 self._update(order, layer, name)

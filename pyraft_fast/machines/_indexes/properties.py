@@ -40,12 +40,12 @@ def evaluated(value: Any, paths: list[tuple[str, ...]], failures: list[str]) -> 
         return value
     if type(value) in (list, tuple, set, frozenset, deque):
         return [evaluated(element, paths, failures) for element in value]
-    return {
-        name: evaluated(
-            _field(value, name, failures), [path[1:] for path in paths if path[0] == name], failures
-        )
-        for name in {path[0] for path in paths}
-    }
+
+    parts = {}
+    for name in {path[0] for path in paths}:
+        inner_paths = [path[1:] for path in paths if path[0] == name]
+        parts[name] = evaluated(_field(value, name, failures), inner_paths, failures)
+    return parts
 
 
 def _field(record: Any, name: str, failures: list[str]) -> Any:

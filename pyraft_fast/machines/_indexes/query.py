@@ -302,7 +302,8 @@ class Query:
             name = name_in(entry)
             if where is None or where(self.fetch(name)):
                 items.append(get(name))
-            if (len(items) == limit or scanned == scanned_max) and scanned < len(entries):
+            is_full = len(items) == limit or scanned == scanned_max
+            if is_full and scanned < len(entries):
                 return items, self._cursor(entry, name)
         return items, None
 

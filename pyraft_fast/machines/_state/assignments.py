@@ -106,7 +106,7 @@ class Assignments:
 
     def assign(self, title: str, attributes: dict[str, Any], name: str, value: Any) -> None:
         """Let a machine's attribute name another dict."""
-        table = self._places.get(title, [attributes[name]])[0]
+        table = self._places[title][0] if title in self._places else attributes[name]
         table.walk()
         if not table.transaction.is_write:
             raise table.transaction.refuse(title)
@@ -115,8 +115,10 @@ class Assignments:
 
     def value_of(self, table: StoredDict) -> Any:
         """The current value of a table's attribute."""
-        place = self._places.get(table.title)
-        return table if place is None else place[1][place[2]]
+        if table.title not in self._places:
+            return table
+        _, attributes, name = self._places[table.title]
+        return attributes[name]
 
     def settle(self) -> None:
         """Turn the assignments into changes of their tables. Raises CommandError.
@@ -126,11 +128,12 @@ class Assignments:
         """
         # Encode all new contents before any table is cleared, since
         # `self.a, self.b = self.b, self.a` fills each from the other.
-        contents, owners = [], dict[int, StoredDict]()
+        contents = []
+        owners: dict[int, StoredDict] = {}  # by the id of an assigned dict
         for table, attributes, name in self._places.values():
             value = attributes[name]
-            is_taken = isinstance(value, StoredDict) and self.value_of(value) is value
-            owner = value if is_taken else owners.setdefault(id(_unwrapped(value)), table)
+            is_table_in_use = isinstance(value, StoredDict) and self.value_of(value) is value
+            owner = value if is_table_in_use else owners.setdefault(id(_unwrapped(value)), table)
             if owner is not table:
                 raise CommandError(
                     f"{table.transaction.command} makes {table.title} and {owner.title} the same "
@@ -156,13 +159,17 @@ class Assignments:
 
         `keep` is called with each assigned dict, so that the savepoint can restore its contents.
         """
-        places = {title: (*place, place[1][place[2]]) for title, place in self._places.items()}
-        for *_, value in places.values():
+        saved = [
+            (title, table, attributes, name, attributes[name])
+            for title, (table, attributes, name) in self._places.items()
+        ]
+        for *_, value in saved:
             keep(value)
 
         def restore() -> None:
-            for title, (table, attributes, name, value) in places.items():
-                attributes[name], self._places[title] = value, (table, attributes, name)
+            for title, table, attributes, name, value in saved:
+                attributes[name] = value
+                self._places[title] = table, attributes, name
 
         return restore
 
@@ -178,8 +185,9 @@ def assign_table(machine: Any, name: str, value: Any) -> None:
     transaction, attributes = machine._work, vars(machine)
     if value is not attributes[name]:
         transaction.assignments = transaction.assignments or Assignments()
-        stored = {own: stored for stored, own in machine._fields.attributes.items()}.get(name, name)
-        transaction.assignments.assign(f"{machine.machine_name}.{stored}", attributes, name, value)
+        stored_names = {own: stored for stored, own in machine._fields.attributes.items()}
+        title = f"{machine.machine_name}.{stored_names.get(name, name)}"
+        transaction.assignments.assign(title, attributes, name, value)
 
 
 def _adopt(table: StoredDict, value: Any) -> Any:

@@ -43,7 +43,8 @@ class KeyOrder:
         for name in chain(table.removed, changes):
             if (name in table.removed or changes[name] is None) and table.was_there(name):
                 self._gone[name] = 0
-        for name in {**changes, **table.held} if table.set_names else changes:
+        candidates = {**changes, **table.held} if table.set_names else changes
+        for name in candidates:
             if name not in changes or changes[name] is not None:
                 self.put(name)
 
@@ -93,9 +94,8 @@ class KeyOrder:
         The loop may change `_new`, so it needs a copy. But `popitem` wants only one name. So we
         copy the first few now, and reconstruct the rest only if the loop gets that far.
         """
-        first = [
-            *islice(reversed(self._new) if backwards else self._new, thresholds.eager_names_max)
-        ]
+        names = reversed(self._new) if backwards else self._new
+        first = list(islice(names, thresholds.eager_names_max))
         if len(first) == len(self._new):
             return iter(first)
         return chain(first, self._other_new_names(backwards, self._serial, len(self._lost)))

@@ -70,7 +70,9 @@ class Overlay:
 
     def begin_batch(self) -> None:
         """Forget what the last batch has looked at, since the next one runs at another time."""
-        self.is_timed, self.until_ms, self._unwalked = bool(self.deadlines), 0, None
+        self.is_timed = bool(self.deadlines)
+        self.until_ms = 0
+        self._unwalked = None
 
         # Items expire without a call that would notify us, so the count may be stale near a
         # deadline. `earliest_ms` may be stale too, since `retire` does not raise it.
@@ -243,7 +245,9 @@ class Overlay:
         """Return how many more items there are than in the store. It recounts only changed ones."""
         unseen = self._unseen.pop(None, None)  # an interruption must not leave half a count
         if unseen is None:
-            self._gains, self._growth, unseen = {}, 0, set(self.changed_by)
+            self._gains = {}
+            self._growth = 0
+            unseen = set(self.changed_by)
 
         for name in unseen:
             self._growth -= self._gains.pop(name, 0)

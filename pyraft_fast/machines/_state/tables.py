@@ -199,16 +199,19 @@ class StoredDict(StoreView):
         # A key that cannot be decoded from its name would break every later loop over the table.
         if name == self._plain_name:
             return
-        is_unchecked = not self.names.is_simple and self.transaction.captured is not None
-        if (is_unchecked or self.names.has_limits) and not self.has(name):
+        checks_round_trip = not self.names.is_simple and self.transaction.captured is not None
+        if (checks_round_trip or self.names.has_limits) and not self.has(name):
             try:
                 key = self.key_of(name)
                 if self.names.has_limits:
                     is_legacy = not self.transaction.rules.has_exact_values
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
-                has_one_name = self.spellings is None or self.names.traits.has_changing_text
-                has_one_name = has_one_name or not self.names.traits.has_spellings
-                if is_unchecked and has_one_name and self.names.name(key) != name:
+                has_one_name = (
+                    self.spellings is None
+                    or self.names.traits.has_changing_text
+                    or not self.names.traits.has_spellings
+                )
+                if checks_round_trip and has_one_name and self.names.name(key) != name:
                     raise msgspec.ValidationError(f"it would come back as {key!r:.100}")
             except msgspec.DecodeError as error:
                 raise CommandError(

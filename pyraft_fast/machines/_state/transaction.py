@@ -490,8 +490,9 @@ class StoreView:
 
         if notes.lacks_generated and self.is_incomplete and form.has_generated:
             savepoint = self.transaction.savepoint
-            if self.overlay is None or form.is_fixed or (savepoint and savepoint.is_read):
-                # This command would not store the default.
+            is_inner_read = savepoint is not None and savepoint.is_read
+            stores_default = self.overlay is not None and not form.is_fixed and not is_inner_read
+            if not stores_default:
                 self.refuse_incomplete(f"{self.title}[{name!r}]", name)
 
         if self.overlay is not None:
@@ -578,10 +579,9 @@ class StoreView:
         """Remove an item that is there."""
         self.check_write(name)
         self.remember(name)
-        if self.transaction.savepoint is not None and (
-            name in self.set_names or name in self.changes
-        ):
-            self.transaction.savepoint.note_order(self.held if name in self.held else self.changes)
+        savepoint = self.transaction.savepoint
+        if savepoint is not None and (name in self.set_names or name in self.changes):
+            savepoint.note_order(self.held if name in self.held else self.changes)
 
         self.held.pop(name, None)
         self.set_names.discard(name)

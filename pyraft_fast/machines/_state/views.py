@@ -88,12 +88,8 @@ class View:
         # From now on `update` applies changes at once, so `missed` can only shrink.
         self._missed = None
         while missed:
-            self._refresh(
-                [
-                    missed.pop()
-                    for _ in range(min(len(missed), thresholds.index_step_items // 4 + 1))
-                ]
-            )
+            count = min(len(missed), thresholds.index_step_items // 4 + 1)
+            self._refresh([missed.pop() for _ in range(count)])
             yield
 
     def _end_steps(self) -> None:
