@@ -77,11 +77,12 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
         Those count whose place is still declared, or lies in a removed field whose data stay.
         """
-        removed = tuple(f"{_bare(path)}{end}" for path in self.removed for end in ".[")
+        declared = self.labels.get(field, {})
+        removed_prefixes = tuple(f"{_bare(path)}{end}" for path in self.removed for end in ".[")
         return {
             path: names
             for path, names in self.withdrawn.get(field, {}).items()
-            if path in self.labels.get(field, {}) or f"{_bare(field + path)}.".startswith(removed)
+            if path in declared or f"{_bare(field + path)}.".startswith(removed_prefixes)
         }
 
     def but(self, **changes: Any) -> CatalogEntry:
@@ -98,7 +99,8 @@ def _bare(path: str) -> str:
 
     Labels and schemas spell a path differently in just these, so the results can be compared.
     """
-    return re.sub(r"(\[\d+\])+(?=\.)", "", re.sub(r"(?<!keys)\(.*?\)", "", path))
+    without_classes = re.sub(r"(?<!keys)\(.*?\)", "", path)
+    return re.sub(r"(\[\d+\])+(?=\.)", "", without_classes)
 
 
 def decode(data: bytes | None) -> CatalogEntry:

@@ -104,8 +104,9 @@ def _keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any
         new = step.function(old)
         after = {*_members_in(form.root.lower(new, ENCODE))}
 
+        old_members = [kind[name] for kind, name in before if issubclass(kind, int | str)]
         for cls, name in after:
-            for was in (kind[name] for kind, name in before if issubclass(kind, int | str)):
+            for was in old_members:
                 is_lost = was.name in cls.__members__ and (cls, cls[was.name].name) not in after
                 if is_lost and was.value == cls[name].value:
                     raise TypeError(

@@ -53,6 +53,10 @@ PASSES_MAX: Final = 3  # over a table that is written faster than it is converte
 REHEARSED, CONVERTED, PREPARED = 1, 2, 3  # how far a migration has come
 
 
+def _no_job() -> Iterable[float]:
+    return ()
+
+
 class MigrationDriver:
     """Drives one machine. `drivers` gives those of all machines of the program.
 
@@ -114,8 +118,8 @@ class MigrationDriver:
 
     def is_shared(self, release: Release) -> bool:
         """Whether all nodes have announced this very class."""
-        notes = self._cluster.machine_offers()
-        offers = [note.get(self._lineage.name, {}).get(release.version) for note in notes.values()]
+        nodes = self._cluster.machine_offers().values()
+        offers = [node.get(self._lineage.name, {}).get(release.version) for node in nodes]
         return all(offer is not None and offer.code == release.code for offer in offers)
 
     def run(self) -> Job:
@@ -175,29 +179,38 @@ class MigrationDriver:
         # The catalog changes only for a class that fits the data, and that all nodes have.
         if release is not None and not lineage.is_recorded(release) and self.is_shared(release):
             lineage.examine()  # an earlier class may have filled a field that was empty
-        own = None if lineage.conflict else release
-        if own is None or not self.is_shared(own):
-            release = None
-        else:
+        usable = None if lineage.conflict else release
+        shared = usable if usable is not None and self.is_shared(usable) else None
+        if shared is not None:
             self._unblocked.clear()
         if entry.converting or self._awaits_level():
-            return self._finish_old_conversion(release)
-        if release is None:
-            if entry.complete and self._has_older_class():
-                return self._note(complete=[])  # it may store values without the newer fields
-            if own is not None and not entry.has(Problem.FAILED):
-                for field in sorted(own.recorded_generated(entry) - self._unblocked):
-                    return self._unblock(own, field)
-        elif not lineage.is_recorded(release):
-            return self._note(**lineage.record(release))
-        elif fields := lineage.incomplete(release):
-            return self._complete(release, fields[0])
+            return self._finish_old_conversion(shared)
+        job = self._due_during_rollout(usable, entry) if shared is None else self._due_for(shared)
+        if job is not None:
+            return job
 
         if following is not None and self.is_shared(following):
             if (obstacle := self._obstacle()) and not entry.has(Problem.FAILED):
                 return None if entry.problem == obstacle else self._note(problem=obstacle)
             return self._migrate(following)
         return self._note(problem="") if entry.problem else None
+
+    def _due_during_rollout(self, usable: Release | None, entry: CatalogEntry) -> Job | None:
+        """Return a job that cannot wait until all nodes share a class. `usable` is ours, if any."""
+        if entry.complete and self._has_older_class():
+            return self._note(complete=[])  # it may store values without the newer fields
+        if usable is None or entry.has(Problem.FAILED):
+            return None
+        fields = usable.recorded_generated(entry) - self._unblocked
+        return self._unblock(usable, min(fields)) if fields else None
+
+    def _due_for(self, shared: Release) -> Job | None:
+        """Return the next job for a class that all nodes have: record it, then complete values."""
+        lineage = self._lineage
+        if not lineage.is_recorded(shared):
+            return self._note(**lineage.record(shared))
+        fields = lineage.incomplete(shared)
+        return self._complete(shared, fields[0]) if fields else None
 
     def _awaits_level(self) -> bool:
         """Whether the cluster is still at an old level, where no migration may begin."""
@@ -222,7 +235,7 @@ class MigrationDriver:
                 return f"it waits for the migration of {other._lineage.name}, which has failed"
         return ""
 
-    def _await_others(self, step: int, meanwhile: Callable[[], Iterable[float]] = tuple) -> Job:
+    def _await_others(self, step: int, meanwhile: Callable[[], Iterable[float]] = _no_job) -> Job:
         """Announce how far we have come, and wait until the release's other machines are as far.
 
         The job `meanwhile` runs before each pause. Raises TryAgain if one of the others has failed.
@@ -237,9 +250,9 @@ class MigrationDriver:
 
     def _has_older_class(self) -> bool:
         """Whether the nodes have different classes for the version in charge."""
-        notes = self._cluster.machine_offers().values()
+        nodes = self._cluster.machine_offers().values()
         name = self._lineage.name
-        offers = (note.get(name, {}).get(self._lineage.version) for note in notes)
+        offers = (node.get(name, {}).get(self._lineage.version) for node in nodes)
         return len({offer.code for offer in offers if offer is not None}) > 1
 
     def _complete(self, release: Release, field: str) -> Job:
@@ -255,7 +268,7 @@ class MigrationDriver:
         `_complete` waits until all nodes agree. But if the next rollout begins before it is done,
         reads of the remaining items would get TryAgain meanwhile.
         """
-        pages = fills(release, field, True)
+        pages = fills(release, field, is_urgent=True)
         what = f"the filling of {self._lineage.name}.{field}"
         self._unblocked.add(field)  # if it fails, it waits for `_complete`
         try:
@@ -331,12 +344,13 @@ class MigrationDriver:
     def _convert_ahead(self, migration: Migration) -> Job:
         """Send converted values until few are left. The switch takes along the rest."""
         converters: dict[str, Converter] = migration.conversions
-        budget = PASSES_MAX * sum(converter.left for converter in converters.values())
-        while (
-            budget > 0
-            and sum(converter.left for converter in converters.values())
-            > thresholds.switch_items_max
-        ):
+
+        def count_left() -> int:
+            return sum(converter.left for converter in converters.values())
+
+        # Each write puts its item back on the list, so without a budget we might never finish.
+        budget = PASSES_MAX * count_left()
+        while budget > 0 and count_left() > thresholds.switch_items_max:
             name = max(converters, key=lambda name: converters[name].left)
             converter = converters[name]
             size = 0
@@ -352,7 +366,7 @@ class MigrationDriver:
                 key, stored = converter.take()
                 budget -= 1
                 if stored is not None:
-                    items += [key, stored, None]
+                    items += [key, stored, None]  # the deadline stays with the old item
                     size += len(key) + size_of(stored)
 
             yield from self._submit(MIGRATE, "load", migration.release.tables[name].title, items)
@@ -419,7 +433,7 @@ class MigrationDriver:
             for converter in () if is_small else migration.conversions.values():
                 converter.follow()
                 stack.callback(converter.close)
-            convert = partial(self._convert_ahead, migration) if not is_small else tuple
+            convert = _no_job if is_small else partial(self._convert_ahead, migration)
             yield from convert()
             yield from self._await_others(CONVERTED, convert)
 
@@ -484,7 +498,10 @@ class MigrationDriver:
         return ForkedJob(detached, self._cluster.folder)
 
     def _join(
-        self, child: JobResults, release: Release, meanwhile: Callable[[], Iterable[float]] = tuple
+        self,
+        child: JobResults,
+        release: Release,
+        meanwhile: Callable[[], Iterable[float]] = _no_job,
     ) -> Job:
         """Wait for a child. TryAgain if the release that it works for is rolled back meanwhile."""
         while child.is_running:

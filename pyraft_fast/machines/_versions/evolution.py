@@ -71,10 +71,11 @@ class Evolution:
         """Compare the types at the path `where`, and then their parts."""
         # An item is found by the text of its key, which even a field with a default would change.
         if where.endswith(KEYS):
-            added = sorted(record_fields(where, new) - record_fields(where, old))
-            self.losses += [*differences(where, old, new, _may_widen_keys(where, old, new))] or [
-                f"{path} is new, but keys are stored without it" for path in added
-            ]
+            losses = list(differences(where, old, new, _may_widen_keys(where, old, new)))
+            if not losses:
+                added = sorted(record_fields(where, new) - record_fields(where, old))
+                losses = [f"{path} is new, but keys are stored without it" for path in added]
+            self.losses += losses
             return
 
         # Every stored alternative must still be declared, except that a float can take an int.
@@ -111,7 +112,8 @@ class Evolution:
         stored = _by_name(old)
         declared = _by_name(new)
         came = {part: inner for part, inner in declared.items() if part not in stored}
-        if moved := {*map(_name, came)} & {_name(part) for part in stored if part not in declared}:
+        gone = stored.keys() - declared.keys()
+        if moved := set(map(_name, came)) & set(map(_name, gone)):
             self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
             return
 
@@ -121,7 +123,7 @@ class Evolution:
             others = {other: came[other] for other in came if other.startswith(position)}
             if part in declared:
                 self._compare(where + part, inner, declared[part])
-            elif renamed := self.remove(where, part, inner, others, len(stored.keys() - declared)):
+            elif renamed := self.remove(where, part, inner, others, len(gone)):
                 heirs.add(renamed)  # it stays a candidate, so that the refusal names each field
             elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
@@ -231,7 +233,9 @@ def declaration_apart(path: str, described: Type) -> str:
 def key_losses(field: str, old: Type, new: Type) -> list[str]:
     """Why a table of the type `new` would misread the keys of `old`, whatever its values are."""
     evolution = Evolution({}, {}, ())
-    evolution.compare_field(field, *({TABLE: {**table[TABLE], "[]": {}}} for table in (old, new)))
+    old_keys = {TABLE: {**old[TABLE], "[]": {}}}
+    new_keys = {TABLE: {**new[TABLE], "[]": {}}}
+    evolution.compare_field(field, old_keys, new_keys)
     return evolution.losses
 
 

@@ -130,24 +130,34 @@ class Lineage:
 
         for release in self.releases.values():
             release.has_former_entry = not is_current
-            defaults = release.written_shape.defaults
-            release.machine._fields.defaults = defaults | self._kept_defaults(release)
-            self._restore_defaults(release)
+            self._set_up_defaults(release)
+            self._set_up_conversions(release)
             may_drop = self._may_drop(release)
             for view in release.machine._fields, *release.tables.values():
                 view.may_drop = may_drop
 
-            lacking = {*release.with_generated} - self._complete(release)
-            release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
-            for name, table in release.tables.items():
-                table.is_incomplete = name in lacking
-                if release.version != entry.version or name not in entry.converting:
-                    table.conversion = None
-                elif entry.is_computed:
-                    table.conversion = Conversion(table)
-                elif name in release.shape.steps:
-                    step = release.shape.steps[name]
-                    self.old_logs.resume_conversion(table, step, entry.converting[name])
+    def _set_up_defaults(self, release: Release) -> None:
+        """Tell a class's stores which defaults apply, and where generated ones may be missing."""
+        fields = release.machine._fields
+        fields.defaults = release.written_shape.defaults | self._kept_defaults(release)
+        self._restore_defaults(release)
+
+        lacking = set(release.with_generated) - self._complete(release)
+        fields.is_incomplete = bool(lacking - release.tables.keys())
+        for name, table in release.tables.items():
+            table.is_incomplete = name in lacking
+
+    def _set_up_conversions(self, release: Release) -> None:
+        """Tell a class's tables where to find the converted values that are not in place yet."""
+        entry = self._entry
+        for name, table in release.tables.items():
+            if release.version != entry.version or name not in entry.converting:
+                table.conversion = None
+            elif entry.is_computed:
+                table.conversion = Conversion(table)
+            elif name in release.shape.steps:
+                step = release.shape.steps[name]
+                self.old_logs.resume_conversion(table, step, entry.converting[name])
 
     def _may_drop(self, release: Release) -> bool:
         """Whether the writes of a class delete the removed fields that it names in `drops`.
@@ -176,7 +186,9 @@ class Lineage:
         If `limit: int = 10` was never assigned, it must not become 20 on the upgraded nodes alone.
         """
         defaults = self._entry.defaults
-        names = defaults and self._kept_fields(release)
+        if not defaults:
+            return {}
+        names = self._kept_fields(release)
         return {name: unpackb(default) for name, default in defaults.items() if name in names}
 
     def _first_defaults(
@@ -304,12 +316,14 @@ class Lineage:
                 removed |= release.evolution(name, entry).removed
 
         # A field leaves the list when it is declared again, or when a migration deals with it.
-        gone = {*release.schema}.union(*(record_fields(*pair) for pair in release.schema.items()))
+        declared = set(release.schema)
+        for name, described in release.schema.items():
+            declared |= record_fields(name, described)
         return {
             proper: described
             for path, described in removed.items()
             for proper in self._to_record(release).proper_paths(path, removed)
-            if proper not in gone and re.split(r"[.[]", path)[0] not in migrated
+            if proper not in declared and re.split(r"[.[]", path)[0] not in migrated
         }
 
     def _withdrawn(self, release: Release) -> dict[str, Labels]:
@@ -364,12 +378,16 @@ class Lineage:
             return False
         if rules.records_drops and entry.drops != sorted(release.dropped):
             return False
+        if rules.records_timer_calls and not (
+            self._has_calls(release)
+            and entry.secrets == release.description.secrets
+            and entry.texts == self._texts(release.description)
+        ):
+            return False
+
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        has_calls = self._has_calls(release) and entry.secrets == release.description.secrets
-        has_calls = has_calls and entry.texts == self._texts(release.description)
-        has_calls = has_calls or not rules.records_timer_calls
         has_drops = release.dropped.keys() >= {*entry.dropped}
-        return has_defaults and has_calls and has_drops and entry.labels == release.labels
+        return has_defaults and has_drops and entry.labels == release.labels
 
     def _dropping(self, release: Release) -> list[str]:
         """Return the paths in the class's `drops` whose data have yet to be deleted.
@@ -386,9 +404,8 @@ class Lineage:
     def incomplete(self, release: Release) -> list[str]:
         """The fields that are due to be completed for the class in charge; see `completion`."""
         dropping = [release.dropped[path] for path in self._dropping(release)]
-        return [
-            name for name in release.with_defaults if name not in self.entry.complete
-        ] + dropping
+        filling = [name for name in release.with_defaults if name not in self.entry.complete]
+        return filling + dropping
 
     def filled(self, release: Release, field: str, has_changed: bool) -> list[Any]:
         """The step that ends the completion of a field, with its arguments."""
@@ -480,12 +497,23 @@ class Lineage:
         if self._followed_rules is not self.transaction.current_rules():
             self.follow_catalog()
         version = self.version
-        entry = self.entry
         release = self.releases.get(version)
         self.conflict = self._unknown(version) if version and release is None else ""
         if release is None:
             return
 
+        if problems := self._problems(release):
+            self.conflict = self._conflict_text(version, problems)
+
+        # An empty field may change its type freely, but must stay empty until all nodes agree.
+        retyped = self._retyped(release)
+        release.machine._fields.retyped = retyped - release.tables.keys()
+        for name, table in release.tables.items():
+            table.retyped = {table.title} if name in retyped else set()
+
+    def _problems(self, release: Release) -> list[str]:
+        """Return why a class would misread the state of its own version, or calls made for it."""
+        entry = self.entry
         problems = [
             f"{name} is still being converted"
             for name in entry.converting
@@ -497,33 +525,31 @@ class Lineage:
             problems += [loss for name in entry.schema for loss in self._losses(release, name)]
             for name in release.schema.keys() & entry.removed.keys():
                 problems += release.losses(name, entry)
+
         problems += release.misread_calls(entry)
         for name in entry.calls:
             changes = release.timer_losses(name, entry)
             tables = [release.tables[field] for field in release.shape.timers] if changes else []
             if any(name in commands_in(table) for table in tables):
                 problems += changes
+        return problems
 
-        # An empty field may change its type freely, but must stay empty until all nodes agree.
-        retyped = self._retyped(release)
-        release.machine._fields.retyped = retyped - release.tables.keys()
-        for name, table in release.tables.items():
-            table.retyped = {table.title} if name in retyped else set()
+    def _conflict_text(self, version: int, problems: list[str]) -> str:
+        is_advised = "Stored(" in problems[0] or REDECLARE in problems[0]
+        advice = "For any other change," if is_advised else "Undo the change, or"
+        text = (
+            f"{self.name} was stored with other fields than this program's version {version} "
+            f"has: {'; '.join(problems[:3])}. {advice} make it version {version + 1} with a "
+            "migration"
+        )
 
-        if problems:
-            is_advised = "Stored(" in problems[0] or REDECLARE in problems[0]
-            advice = "For any other change," if is_advised else "Undo the change, or"
-            self.conflict = (
-                f"{self.name} was stored with other fields than this program's version {version} "
-                f"has: {'; '.join(problems[:3])}. {advice} make it version {version + 1} with a "
-                "migration"
+        # Release 0.8 leaves other types to pydantic on Python 3.10 than on later ones.
+        if f"stored as {CUSTOM}" in text:
+            text += (
+                ". If only Python has changed, first run this program on the earlier Python, "
+                "and send RAFT.UPGRADE"
             )
-            # Release 0.8 has left other types to pydantic on Python 3.10 than on later ones.
-            if f"stored as {CUSTOM}" in self.conflict:
-                self.conflict += (
-                    ". If only Python has changed, first run this program on the earlier Python, "
-                    "and send RAFT.UPGRADE"
-                )
+        return text
 
     def _losses(self, release: Release, field: str) -> list[str]:
         return release.losses(field, self.entry) if self.holds(field, self.entry.schema) else []
@@ -598,16 +624,24 @@ class Lineage:
         elif not rules.refuses_renumbered_calls and method.since == wanted:
             fits = True  # this may be a caller of the same class, on the release before
         else:
-            others = (
-                (at, release.methods.get(method.name)) for at, release in self.releases.items()
-            )
-            fits = method.serves(wanted) or any(
-                other.serves(version) if at > version else method.serves(at)
-                for at, other in others
-                if other is not None and wanted <= at and other.serves(wanted)
-            )
+            fits = method.serves(wanted) or self._serves_through_other(method, version, wanted)
         if not fits or wanted > version:
             raise self.mismatch(method.name, wanted, version)
+
+    def _serves_through_other(self, method: Method, version: int, wanted: int) -> bool:
+        """Whether another class's method means the same as both `method` and version `wanted`."""
+        for other_version, release in self.releases.items():
+            other = release.methods.get(method.name)
+            if other is None or other_version < wanted or not other.serves(wanted):
+                continue
+            # Only the later of two classes can make a promise about the earlier one.
+            if other_version > version:
+                means_the_same = other.serves(version)
+            else:
+                means_the_same = method.serves(other_version)
+            if means_the_same:
+                return True
+        return False
 
     def admit_other(self, caller: Lineage, wanted: int) -> Machine:
         """Return the machine in charge, for `self.other(...)` in a command of `caller`.

@@ -11,7 +11,7 @@ A node's *offers* are the classes that it has announced, by machine and version.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import MACHINES
@@ -86,15 +86,14 @@ class Registry(MachineVersions):
         for lineage in self.lineages.values():
             lineage.examine()
             lineage.start_views()
-        return {
-            name: {
-                number: MachineOffer(
-                    release.code, not lineage.conflict or number != lineage.version
-                )
-                for number, release in lineage.releases.items()
-            }
-            for name, lineage in self.lineages.items()
-        }
+
+        offers: dict[str, dict[int, MachineOffer]] = {}
+        for name, lineage in self.lineages.items():
+            offers[name] = {}
+            for version, release in lineage.releases.items():
+                is_usable = not lineage.conflict or version != lineage.version
+                offers[name][version] = MachineOffer(release.code, is_usable)
+        return offers
 
     def conflicts(self) -> list[str]:
         return [
@@ -104,13 +103,19 @@ class Registry(MachineVersions):
         ]
 
     def needing(self, nid: str) -> list[str]:
-        notes = self.cluster.machine_offers()
-        fit = {
-            name: [at for at in notes if any(o.is_usable for o in notes[at].get(name, {}).values())]
-            for name in self.lineages
-            if all(name in note for note in notes.values())
-        }
-        return [name for name, nids in fit.items() if nids == [nid] and len(notes) > 1]
+        nodes = self.cluster.machine_offers()
+        machines = []
+        for name in self.lineages:
+            if not all(name in offers for offers in nodes.values()):
+                continue
+            usable_on = [
+                other
+                for other, offers in nodes.items()
+                if any(offer.is_usable for offer in offers[name].values())
+            ]
+            if usable_on == [nid] and len(nodes) > 1:
+                machines.append(name)
+        return machines
 
     def warnings(self) -> list[str]:
         databases = self._transaction.databases
@@ -315,10 +320,15 @@ class Registry(MachineVersions):
 
     def _doing(self, name: str, entry: catalog.CatalogEntry) -> str:
         """The progress of a machine's migration or completion. Only the leader knows all of it."""
-        doing = [f"converting {field}: {at / END:.0%}" for field, at in entry.converting.items()]
-        doing += [self._drivers[name].progress] if name in self._drivers and not doing else []
-        doing = [*filter(None, doing)] or ["freeing old data"] * bool(entry.spare)
-        return "read-only while it runs" if entry.is_frozen else ", ".join(doing)
+        if entry.is_frozen:
+            return "read-only while it runs"
+        if entry.converting:
+            tables = entry.converting.items()
+            return ", ".join(f"converting {field}: {done / END:.0%}" for field, done in tables)
+        driver = self._drivers.get(name)
+        if driver is not None and driver.progress:
+            return driver.progress
+        return "freeing old data" if entry.spare else ""
 
     def standing(self) -> dict[str, str]:
         failed = []
@@ -358,34 +368,32 @@ class Registry(MachineVersions):
 
     def report(self) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""
-        databases = self._transaction.databases
-        notes = self.cluster.machine_offers()
-        machines = {}
-        for name in sorted(set(databases.enter(MACHINES).data).union(*notes.values())):
-            entry = catalog.entry_of(databases, name)
-            version = self.stored_version(name)
-            offers = {nid: note.get(name, {}) for nid, note in sorted(notes.items())}
-            usable = {
-                nid: [number for number, offer in known.items() if offer.is_usable]
-                for nid, known in offers.items()
-            }
-            shared = set.intersection(
-                *({(at, offer.code) for at, offer in known.items()} for known in offers.values())
-            )
-
-            conflict = self.lineages[name].conflict if name in self.lineages else ""
-            machines[name] = {
-                "version": version,
-                "possible": max([version, *(at for at, _ in shared)]),
-                "items": sum(
-                    len(store.data)
-                    for store in catalog.stores_of(databases, name)
-                    if store.number != name
-                ),
-                "nodes": usable,
-                "migration": self._doing(name, entry),
-                "problem": entry.problem or conflict,
-                "backup": entry.backup,
-                "removed": catalog.removed_with_data(databases, name),
-            }
+        nodes = self.cluster.machine_offers()
+        names = set(self._transaction.databases.enter(MACHINES).data).union(*nodes.values())
+        machines = {name: self._report_machine(name, nodes) for name in sorted(names)}
         return {**self.cluster.overview(), "machines": machines}
+
+    def _report_machine(self, name: str, nodes: Mapping[str, NodeOffers]) -> dict[str, Any]:
+        usable = {}  # the versions that each node can run
+        classes = []  # for each node, the version and fingerprint of all its classes
+        for nid in sorted(nodes):
+            offers = nodes[nid].get(name, {})
+            usable[nid] = [number for number, offer in offers.items() if offer.is_usable]
+            classes.append({(number, offer.code) for number, offer in offers.items()})
+        shared_versions = [number for number, _ in set.intersection(*classes)]
+
+        databases = self._transaction.databases
+        entry = catalog.entry_of(databases, name)
+        version = self.stored_version(name)
+        tables = [store for store in catalog.stores_of(databases, name) if store.number != name]
+        conflict = self.lineages[name].conflict if name in self.lineages else ""
+        return {
+            "version": version,
+            "possible": max([version, *shared_versions]),
+            "items": sum(len(store.data) for store in tables),
+            "nodes": usable,
+            "migration": self._doing(name, entry),
+            "problem": entry.problem or conflict,
+            "backup": entry.backup,
+            "removed": catalog.removed_with_data(databases, name),
+        }

@@ -147,7 +147,8 @@ class Release:
         Fields in which this class drops something are left out.
         """
         recorded = set()
-        for name in stored.schema.keys() & {*self.with_generated} - {*self.dropped.values()}:
+        candidates = set(self.with_generated) - set(self.dropped.values())
+        for name in stored.schema.keys() & candidates:
             known = {path.rpartition(".")[2] for path in record_fields("", stored.schema[name])}
             records = self.description.shape.value_forms[name].traits.records
             slots = (slot for record in records for slot, _ in record.fields if slot.is_generated)
@@ -273,9 +274,9 @@ class Release:
         where = f"a timer for {command}"
         problems = relabelings(where, old, new)
         problems += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
-        return (
-            problems if self.version == stored.version else problems + replacements(where, old, new)
-        )
+        if self.version != stored.version:
+            problems += replacements(where, old, new)
+        return problems
 
     def evolution(self, field: str, stored: catalog.CatalogEntry) -> Evolution:
         """How this class has changed a field that an entry describes, or has removed."""

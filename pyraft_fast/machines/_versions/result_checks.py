@@ -11,9 +11,7 @@ from pyraft_fast.machines._classes.timers import commands_in
 from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._versions.advice import with_remedy
 from pyraft_fast.machines._versions.plan import Plan
-from pyraft_fast.machines._versions.schema import (
-    TABLE,
-)
+from pyraft_fast.machines._versions.schema import TABLE
 
 
 def _is_replaced(view: StoreView, name: str) -> bool:

@@ -154,9 +154,8 @@ def labels_of(shape: Shape, is_former: bool = False) -> dict[str, Labels]:
     """The labels of each field of a class that has any."""
     found = {name: labels(form.codec, "", is_former) for name, form in shape.fields.items()}
     for name, (keys, values) in shape.tables.items():
-        found[name] = labels(keys.codec, ".keys()", is_former) | labels(
-            values.codec, "[]", is_former
-        )
+        key_labels = labels(keys.codec, ".keys()", is_former)
+        found[name] = key_labels | labels(values.codec, "[]", is_former)
     return {name: names for name, names in found.items() if names}
 
 
@@ -179,8 +178,10 @@ def labels(
             own = {slot.name: slot.stored_name for slot in slots if slot.name != slot.stored_name}
             if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
                 own[KEY_FIELDS] = f"({', '.join(slot.stored_name for slot in slots)})"
-        own |= {} if is_former else _meanings(codec)
-        own |= _readings(codec) if is_argument else {}
+        if not is_former:
+            own |= _meanings(codec)
+        if is_argument:
+            own |= _readings(codec)
         if own:
             found[path] = found.get(path, {}) | own
     return found
@@ -254,9 +255,8 @@ def replacements(where: str, old: Labels, new: Labels) -> list[str]:
     """The records in arguments that have lost one field and gained another, as euros for cents."""
     found = []
     for path in old.keys() & new.keys():
-        before, after = (
-            {name for name in one[path] if name.startswith(FIELD)} for one in (old, new)
-        )
+        before = {name for name in old[path] if name.startswith(FIELD)}
+        after = {name for name in new[path] if name.startswith(FIELD)}
         if before - after and after - before:
             gone, came = min(before - after), min(after - before)
             found.append(f"{where}{path} has {gone}, but its class has {came} instead")
@@ -355,7 +355,9 @@ def record_fields(where: str, described: Type) -> set[str]:
             if part.startswith((DEFINES, REFERS)):
                 continue
             path = where + part.removesuffix(OPTIONAL)
-            found |= record_fields(path, inner) | ({path} if name.startswith("record") else set())
+            found |= record_fields(path, inner)
+            if name.startswith("record"):
+                found.add(path)
     return found
 
 

@@ -84,22 +84,29 @@ class MigrationSteps:
             lineage.last_step = [step, *arguments]
             lineage.follow_catalog()
         if self._commands is not None:
-            if lineage is not None:
-                lineage.stop_views()
-                store.tracker.listeners.touch(lineage.version_key)
-            if self._transaction.feed is not None:
-                self._transaction.feed.replaced()
-            commands = {**store.agreement.commands}
-            for name, meaning in self._commands.items():
-                commands.pop(name, None)
-                if meaning:
-                    commands[name] = read_value(meaning)
-            store.agree(store.agreement._replace(commands=commands, index=store.version))
+            self._announce_switch(lineage, self._commands)
         elif lineage is not None and _description(before) != _description(after):
             lineage.examine()
             lineage.start_views()
             if (lineage.active, lineage.conflict) != usable:
-                store.agree(store.agreement)  # which looks at all machines, and renews their rows
+                # Setting the same agreement makes the node look at its machines' commands again.
+                store.agree(store.agreement)
+
+    def _announce_switch(self, lineage: Lineage | None, changes: dict[str, Any]) -> None:
+        """Tell the indexes, waiting callers, the feed and the node that the version has changed."""
+        store = self._transaction.store
+        if lineage is not None:
+            lineage.stop_views()
+            store.tracker.listeners.touch(lineage.version_key)
+        if self._transaction.feed is not None:
+            self._transaction.feed.replaced()
+
+        commands = {**store.agreement.commands}
+        for name, meaning in changes.items():
+            commands.pop(name, None)
+            if meaning:
+                commands[name] = read_value(meaning)
+        store.agree(store.agreement._replace(commands=commands, index=store.version))
 
     def note(self, data: bytes) -> CatalogEntry:
         """Store the entry that the leader has sent, with a new schema, a problem or a freeze."""
