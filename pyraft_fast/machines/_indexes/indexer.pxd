@@ -11,7 +11,7 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 
 
 cdef class Indexer(View):
-    cdef public list orders
+    cdef public list indexes
     cdef Codec _projection
     cdef tuple _picked_names
     cdef list _plain_columns
@@ -20,7 +20,7 @@ cdef class Indexer(View):
     cdef public dict watched_fields, _indexed
     cdef list _layers, _paths, _failures
     cdef Purpose _notes
-    cdef dict _kept, _parts
+    cdef dict _saved_parts, _parts
     cdef set _incomplete
     cdef bint _has_failed, _reads_all, _is_irregular, _has_warned
 
@@ -33,11 +33,11 @@ cdef class Indexer(View):
     cdef list _plain_prefixes(self, stored)
     @cython.locals(at=Py_ssize_t, prefix=bytes)
     cdef bint _add_plain(self, str name, stored) except -1
-    cdef list _entries_of_stored(self, order, str name, stored)
+    cdef list _entries_of_stored(self, index, str name, stored)
     cpdef fields_of(self, str name)
-    cpdef list entries_from(self, order, str name, part)
-    cpdef list stored_entries(self, order, str name)
+    cpdef list entries_from(self, index, str name, part)
+    cpdef list stored_entries(self, index, str name)
     @cython.locals(overlay=Overlay, layer=Layer, unseen=set)
-    cpdef staged(self, order)
+    cpdef staged(self, index)
     @cython.locals(indexed=dict, table=StoredDict, notes=Purpose, layer=Layer)
     cpdef _refresh(self, names)

@@ -96,7 +96,7 @@ class Indexer(View):
 
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
-        self.orders: list[Entries] = []
+        self.indexes: list[Entries] = []
         self.sorts_keys = not table.has_texts  # rather than their names, so that 9 comes before 10
         self.is_ready = False  # `prepare` has nothing to do
         self.watched_fields: dict[str, Any] | None = None  # the fields that `OwnChanges` watches
@@ -114,7 +114,7 @@ class Indexer(View):
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
         # The indexed parts that might come out differently if they were decoded again, as with a
         # generated default or a property. Without them we could not find the entries to remove.
-        self._kept: dict[str, Any] = {}
+        self._saved_parts: dict[str, Any] = {}
         self._incomplete: set[str] = set()  # the items that lack a generated default
         self._parts: dict[str, Codec] = {}  # each reads one indexed field of a record
         # The paths of all indexed fields, if one is a property.
@@ -126,18 +126,16 @@ class Indexer(View):
         self._is_irregular = False  # the first attempt to decode that item has failed
         self._has_warned = False
 
-    def add(self, order: Entries) -> None:
+    def add(self, index: Entries) -> None:
         """Add an index, before the first item."""
-        order.bit = 1 << (len(self.orders) % 64)  # indexes may share a bit
-        self.orders.append(order)
-        self._plain_columns.append((order.layout.plain_names, order.layout.kinds))
+        index.bit = 1 << (len(self.indexes) % 64)  # indexes may share a bit
+        self.indexes.append(index)
+        self._plain_columns.append((index.layout.plain_names, index.layout.kinds))
 
-        columns = [column for order in self.orders for column in order.layout.columns]
+        columns = [column for each in self.indexes for column in each.layout.columns]
         paths = [column.path for column in columns]
         self._paths = paths if any(column.has_property for column in columns) else []
-        used = [
-            (column.path, index.bit) for index in self.orders for column in index.layout.columns
-        ]
+        used = [(column.path, each.bit) for each in self.indexes for column in each.layout.columns]
         self.watched_fields = None if self._paths else watched_fields(used)
 
         part = projection(self.table.form.codec, paths)
@@ -152,14 +150,14 @@ class Indexer(View):
             }
 
     def _clear(self) -> None:
-        for order in self.orders:
-            order.sorted = SortedEntries()
-            order.gaps = {}
-            order.in_flight = None
+        for index in self.indexes:
+            index.sorted = SortedEntries()
+            index.gaps = {}
+            index.in_flight = None
         self.is_ready = False
         self._layers = []
         self._indexed = {}
-        self._kept = {}
+        self._saved_parts = {}
         self._incomplete = set()
 
     def _build(self, names: list[str]) -> Iterator[None]:
@@ -170,11 +168,11 @@ class Indexer(View):
         """
         yield from super()._build(names[::SAMPLE_STRIDE])
         del names[::SAMPLE_STRIDE]
-        for order in self.orders:
-            order.sorted.defer()
+        for index in self.indexes:
+            index.sorted.defer()
         yield from super()._build(names)
-        for order in self.orders:
-            while order.sorted.merge():
+        for index in self.indexes:
+            while index.sorted.merge():
                 yield
 
     def end_of(self, name: str) -> bytes:
@@ -207,27 +205,27 @@ class Indexer(View):
                 value = self.table.form.fetch(self.table.form.keep(value))
         return self.indexed_part(value)
 
-    def entries_of_object(self, order: Entries, name: str, value: Any) -> list[bytes]:
+    def entries_of_object(self, index: Entries, name: str, value: Any) -> list[bytes]:
         """Return the entries of an object that the running command holds.
 
         A field may have a class without a sort key, such as a number of numpy, which storing would
         convert. In that case we encode the object, and index the result.
         """
         try:
-            return self.entries_from(order, name, self.indexed_part_of_copy(value))
+            return self.entries_from(index, name, self.indexed_part_of_copy(value))
         except TypeError:  # as for a number of numpy
             if self.is_replayed():
                 raise
         part = self.part_of_stored(name, self.table.form.keep(value))
-        return self.entries_from(order, name, part)
+        return self.entries_from(index, name, part)
 
     def part_of_stored(self, name: str, stored: Any) -> Any:
         """The indexed part of a stored value, or `...` if that cannot be read.
 
         Whenever it decodes, it sets `_has_failed`, `_is_irregular` and `_notes` for `_refresh`.
         """
-        if self._kept and name in self._kept and self._indexed[name] is stored:
-            return self._kept[name]
+        if self._saved_parts and name in self._saved_parts and self._indexed[name] is stored:
+            return self._saved_parts[name]
 
         # Either way of decoding can fail where the other works. The projection fails if a default
         # needs a field that it skips, and the whole value fails if any field is unreadable.
@@ -257,7 +255,7 @@ class Indexer(View):
 
     def _has_same_fields(self, name: str, old: Any, new: Any) -> bool:
         """Whether the bytes alone show that an item keeps its entries."""
-        if self._kept and name in self._kept:
+        if self._saved_parts and name in self._saved_parts:
             return False
         picked = self._picked(old)
         return picked is not None and picked == self._picked(new)
@@ -281,16 +279,16 @@ class Indexer(View):
             return False
         end = self.end_of(name)
         for at, prefix in enumerate(prefixes):
-            self.orders[at].sorted.add(prefix + end)
+            self.indexes[at].sorted.add(prefix + end)
         return True
 
-    def _entries_of_stored(self, order: Entries, name: str, stored: Any) -> list[bytes]:
+    def _entries_of_stored(self, index: Entries, name: str, stored: Any) -> list[bytes]:
         if stored is None:
             return []
         prefixes = self._plain_prefixes(stored)
         if prefixes is not None:
-            return [prefixes[self.orders.index(order)] + self.end_of(name)]
-        return self.entries_from(order, name, self.part_of_stored(name, stored))
+            return [prefixes[self.indexes.index(index)] + self.end_of(name)]
+        return self.entries_from(index, name, self.part_of_stored(name, stored))
 
     def _read_apart(self, stored: Any) -> Any:
         """Decode each indexed field by itself, with `...` for those that fail.
@@ -309,36 +307,36 @@ class Indexer(View):
         """The indexed part of an item that the indexes have."""
         return self.part_of_stored(name, self._indexed[name])
 
-    def entries_from(self, order: Entries, name: str, part: Any) -> list[bytes]:
+    def entries_from(self, index: Entries, name: str, part: Any) -> list[bytes]:
         """The entries of an item with this indexed part. `...` stands for no item."""
         if part is ...:
             return []
         end = self.end_of(name)
-        return [prefix + end for prefix in order.layout.prefixes(part)]
+        return [prefix + end for prefix in index.layout.prefixes(part)]
 
-    def stored_entries(self, order: Entries, name: str) -> list[bytes]:
+    def stored_entries(self, index: Entries, name: str) -> list[bytes]:
         """The entries that an index has for an item."""
-        return self._entries_of_stored(order, name, self._indexed.get(name))
+        return self._entries_of_stored(index, name, self._indexed.get(name))
 
-    def staged(self, order: Entries) -> EntrySet:
+    def staged(self, index: Entries) -> EntrySet:
         """Return the entries of an index, with the changes in flight if the command sees those."""
         overlay = self.table.overlay
-        layer = order.in_flight
+        layer = index.in_flight
         if overlay is None or not overlay.items:
-            return order.sorted
+            return index.sorted
 
-        if layer is None or not overlay.is_followed(order, layer.unseen):
-            layer = order.in_flight = Layer(order.sorted)
-            layer.unseen = overlay.follow(order)
-            self._layers = [index.in_flight for index in self.orders if index.in_flight is not None]
+        if layer is None or not overlay.is_subscribed(index, layer.unseen):
+            layer = index.in_flight = Layer(index.sorted)
+            layer.unseen = overlay.subscribe(index)
+            self._layers = [each.in_flight for each in self.indexes if each.in_flight is not None]
 
-        # Take the set away while we work. If a time limit interrupts us, `is_followed` fails the
+        # Take the set away while we work. If a time limit interrupts us, `is_subscribed` fails the
         # next time, and the half-updated layer is replaced.
         unseen, layer.unseen = layer.unseen, set()
         for name in unseen:
             if name in overlay.items:
-                after = self._entries_of_stored(order, name, overlay.items[name])
-                layer.put(name, self.stored_entries(order, name), after)
+                after = self._entries_of_stored(index, name, overlay.items[name])
+                layer.put(name, self.stored_entries(index, name), after)
             else:
                 layer.drop(name)
         unseen.clear()
@@ -377,10 +375,10 @@ class Indexer(View):
             before = after = ...
             if old is not None:
                 before = self.part_of_stored(name, old)
-                self._kept.pop(name, None)
+                self._saved_parts.pop(name, None)
                 self._incomplete.discard(name)
-                for order in self.orders:
-                    order.gaps.pop(name, None)
+                for index in self.indexes:
+                    index.gaps.pop(name, None)
                 del indexed[name]
             if new is not None:
                 after = self.part_of_stored(name, new)
@@ -391,13 +389,13 @@ class Indexer(View):
                 if self._has_failed:
                     self._note_gaps(name, after)
                 if notes.lacks_generated or self._paths or self._is_irregular:
-                    self._kept[name] = after
+                    self._saved_parts[name] = after
                 if self._failures and not self._has_warned:
                     self._warn_failed_property(name)
 
             end = self.end_of(name)
-            for order in self.orders:
-                order.sorted.replace(order.layout.steps, order.layout.list_path, before, after, end)
+            for index in self.indexes:
+                index.sorted.replace(index.layout.steps, index.layout.list_path, before, after, end)
 
     def _warn_failed_property(self, name: str) -> None:
         self._has_warned = True
@@ -409,10 +407,10 @@ class Indexer(View):
         )
 
     def _note_gaps(self, name: str, part: Any) -> None:
-        for order in self.orders:
-            gap = order.layout.gap_of(part)
+        for index in self.indexes:
+            gap = index.layout.gap_of(part)
             if gap is not None:
-                order.gaps[name] = gap
+                index.gaps[name] = gap
                 self.is_ready = False
 
     def is_replayed(self) -> bool:
@@ -425,17 +423,17 @@ class Indexer(View):
         transaction = self.table.transaction
         return transaction.rules.has_key_ranges or not transaction.is_replicated_write()
 
-    def prepare(self, order: Entries) -> None:
+    def prepare(self, index: Entries) -> None:
         """Finish building the indexes. Raises TryAgain if the command cannot use this one."""
         table = self.table
         self._complete()
-        self.is_ready = not self._incomplete and not any(other.gaps for other in self.orders)
+        self.is_ready = not self._incomplete and not any(other.gaps for other in self.indexes)
 
         # At old levels, one unreadable item fails every query. Fetching it raises the error.
-        if order.gaps and self.is_replayed():
-            has_property = any(column.has_property for column in order.layout.columns)
+        if index.gaps and self.is_replayed():
+            has_property = any(column.has_property for column in index.layout.columns)
             if has_property or table.transaction.rules.computes_writes:
-                for name in order.gaps:
+                for name in index.gaps:
                     table.fetch(name)
 
         # An item that lacks a generated default is sorted by a value that this node has made up.
@@ -443,7 +441,7 @@ class Indexer(View):
         if lacks_default and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
 
-    def check_gaps(self, order: Entries, first: bytes, end: bytes, equal_fields: int) -> None:
+    def check_gaps(self, index: Entries, first: bytes, end: bytes, equal_fields: int) -> None:
         """Raise TryAgain if an unreadable item may lie between two entries.
 
         So Ann's meeting with an unreadable time fails `by_owner["ann"]`, but not `by_owner["bob"]`.
@@ -451,7 +449,7 @@ class Indexer(View):
         """
         if self.is_replayed():
             return  # `prepare` has decided for the whole index
-        for name, gap in order.gaps.items():
+        for name, gap in index.gaps.items():
             if gap.is_label and gap.known_fields < equal_fields:
                 continue
             if first < gap.prefix + TOP and gap.prefix < end:
@@ -468,9 +466,9 @@ class Indexer(View):
                     title = self.table.title
                     raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
 
-        for order in self.orders:
-            if order.is_unique:
-                self._check_unique(order)
+        for index in self.indexes:
+            if index.is_unique:
+                self._check_unique(index)
 
     def _failure(self, stored: Any) -> str:
         """Why an indexed property fails for a stored value, or ""."""
@@ -479,7 +477,7 @@ class Indexer(View):
             self.indexed_part(None if stored is None else self.table.form.fetch(stored))
         return next(iter(self._failures), "")
 
-    def _check_unique(self, order: Entries) -> None:
+    def _check_unique(self, index: Entries) -> None:
         """Raise Duplicate if the write gives an item the same fields as another.
 
         Only the final state counts, so a write may swap the values of two items.
@@ -490,36 +488,36 @@ class Indexer(View):
         for name, stored in changes.items():
             if stored is not None:
                 if not self.is_ready or table.transaction.walk_max:
-                    self.prepare(order)
-                for prefix in order.layout.prefixes(self.part_of_stored(name, stored)):
+                    self.prepare(index)
+                for prefix in index.layout.prefixes(self.part_of_stored(name, stored)):
                     if not prefix.startswith(TOP):  # any number of items may have None
                         owners.setdefault(prefix, []).append(name)
         if not owners:
             return
 
-        entries = self.staged(order)
+        entries = self.staged(index)
         for prefix, names in owners.items():
             # Items that were equal before the index existed can still be edited.
             existing = filter(table.was_there, names)
             had_prefix = [name for name in existing if prefix + self.end_of(name) in entries]
             if had_prefix == names:
                 continue
-            if order.gaps:
-                self.check_gaps(order, prefix, prefix + TOP, len(order.layout.columns))
+            if index.gaps:
+                self.check_gaps(index, prefix, prefix + TOP, len(index.layout.columns))
 
             # The error names the item that had these fields first, if there is one.
             for other in map(name_in, _all_between(entries, prefix, prefix + TOP)):
                 if other not in changes and table.was_there(other):
-                    raise self._duplicate_error(order, other)
+                    raise self._duplicate_error(index, other)
             if len(names) > 1:
-                raise self._duplicate_error(order, (had_prefix or names)[0])
+                raise self._duplicate_error(index, (had_prefix or names)[0])
 
-    def _duplicate_error(self, order: Entries, owner: str) -> Duplicate:
+    def _duplicate_error(self, index: Entries, owner: str) -> Duplicate:
         key = self.table.key_of(owner)
         error = Duplicate(
-            f"another item of {self.table.title} has the same {order.layout.title}: the key "
-            f"{key!r:.100}, in the index {order.name}"
+            f"another item of {self.table.title} has the same {index.layout.title}: the key "
+            f"{key!r:.100}, in the index {index.name}"
         )
-        error.index = order.name
+        error.index = index.name
         error.key = key
         return error

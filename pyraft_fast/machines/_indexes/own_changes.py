@@ -67,7 +67,7 @@ class OwnChanges:
         for layer in self._layers.values():
             layer.unseen.add(name)
 
-    def layer_of(self, order: Entries, below: EntrySet) -> OwnLayer:
+    def layer_of(self, index: Entries, below: EntrySet) -> OwnLayer:
         """Return the command's layer over an index, brought up to date.
 
         The caller must still filter out removed and expired items, as `OwnLayer` explains.
@@ -78,26 +78,26 @@ class OwnChanges:
             if name in table.held:
                 self.note_fetch(name, table.held[name])
         self._unwatched.clear()
-        for name in self.watch.changed(order.bit):
+        for name in self.watch.changed(index.bit):
             self._note_stale(name)
 
-        layer = self._layers.get(order)
+        layer = self._layers.get(index)
         if layer is None:
-            layer = self._layers[order] = OwnLayer(below)
+            layer = self._layers[index] = OwnLayer(below)
             layer.unseen = set(self._changed)
             layer.has_due = table.has_due()
         if layer.unseen:
             for name in layer.unseen:
-                self._update(order, layer, name)
+                self._update(index, layer, name)
             layer.unseen = set()
         return layer
 
-    def _update(self, order: Entries, layer: OwnLayer, name: str) -> None:
+    def _update(self, index: Entries, layer: OwnLayer, name: str) -> None:
         """Give an item the entries that match its present state in the command."""
         table, indexer = self._table, self._indexer
         layer.removed.discard(name)
         if name in table.held:
-            self._put(order, layer, name, indexer.entries_of_object(order, name, table.held[name]))
+            self._put(index, layer, name, indexer.entries_of_object(index, name, table.held[name]))
             return
 
         if table.changes.get(name) is not None:
@@ -112,27 +112,27 @@ class OwnChanges:
         else:
             layer.removed.add(name)
             return
-        self._put(order, layer, name, indexer.entries_from(order, name, part))
+        self._put(index, layer, name, indexer.entries_from(index, name, part))
 
-    def _put(self, order: Entries, layer: OwnLayer, name: str, entries: list[bytes]) -> None:
+    def _put(self, index: Entries, layer: OwnLayer, name: str, entries: list[bytes]) -> None:
         """Set an item's entries in the layer. We decode its old value only as a last resort."""
         below = layer.below
         if name in layer.items:
             before = layer.items[name][0]
-        elif order.layout.list_path is None and entries and entries[0] in below:
+        elif index.layout.list_path is None and entries and entries[0] in below:
             before = entries  # an item has only one, so we need not decode it
         elif type(below) is Layer and name in below.items:
             before = below.items[name][1]
         else:
-            before = self._indexer.stored_entries(order, name)
+            before = self._indexer.stored_entries(index, name)
         layer.put(name, before, entries)
 
-    def hide_removed(self, order: Entries, layer: OwnLayer, name: str) -> None:
+    def hide_removed(self, index: Entries, layer: OwnLayer, name: str) -> None:
         """Hide an item that the command has removed."""
-        self._put(order, layer, name, [])
+        self._put(index, layer, name, [])
         layer.removed.remove(name)
 
-    def hide_due(self, order: Entries, layer: OwnLayer, filtered: int) -> None:
+    def hide_due(self, index: Entries, layer: OwnLayer, filtered: int) -> None:
         """Count entries that a query has to filter, and hide the expired items once that pays.
 
         A million items may expire at once, and a query for five of them must not decode them all.
@@ -149,5 +149,5 @@ class OwnChanges:
         if names is not None:
             for name in names:
                 if name not in table.held and name not in table.changes:
-                    self._put(order, layer, name, [])
+                    self._put(index, layer, name, [])
             layer.has_due = False

@@ -24,8 +24,8 @@ cdef class Overlay:
     cdef dict _add_removals(self, dict changes, removed)
     cpdef retire(self, dict changes, dict deadlines)
     cdef _release(self, name, call)
-    cpdef set follow(self, follower)
-    cpdef bint is_followed(self, follower, unseen) except -1
+    cpdef set subscribe(self, subscriber)
+    cpdef bint is_subscribed(self, subscriber, unseen) except -1
     @cython.locals(unseen=set)
     cdef _notify(self, dict changes, dict deadlines)
     cpdef deadline_of(self, str name)

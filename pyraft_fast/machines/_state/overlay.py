@@ -14,7 +14,7 @@ late, all nodes skip it and the batch runs again.
 Subscribers
 -----------
 Indexes derive their own data from an overlay, and update it only when they are queried. Each
-subscribes with `follow`, and gets a set in which we collect the names that it has yet to see.
+calls `subscribe`, and gets a set in which we collect the names that it has yet to see.
 """
 
 from __future__ import annotations
@@ -163,29 +163,29 @@ class Overlay:
             self.items.pop(name, None)
             self.deadlines.pop(name, None)
 
-    def follow(self, follower: object) -> set[str]:
+    def subscribe(self, subscriber: object) -> set[str]:
         """Subscribe to changes. Returns a set with the names of all items in flight.
 
         We add each name that is changed or retired later, and the subscriber removes those that it
         has dealt with. A subscriber that lags too far behind is dropped, so that an index which
-        nobody queries cannot fill the memory. Check `is_followed` before relying on the set.
+        nobody queries cannot fill the memory. Check `is_subscribed` before relying on the set.
         """
-        unseen = self._unseen[follower] = set(self.changed_by)
+        unseen = self._unseen[subscriber] = set(self.changed_by)
         return unseen
 
-    def is_followed(self, follower: object, unseen: object) -> bool:
-        """Whether this is the set that `follow` has returned, and it is still kept up to date."""
-        return unseen is not None and self._unseen.get(follower) is unseen
+    def is_subscribed(self, subscriber: object, unseen: object) -> bool:
+        """Whether `unseen` is the set from `subscribe`, and we still keep it up to date."""
+        return unseen is not None and self._unseen.get(subscriber) is unseen
 
     def _notify(self, changes: dict[str, Any], deadlines: dict[str, Any]) -> None:
-        for follower in list(self._unseen):
-            unseen = self._unseen[follower]
+        for subscriber in list(self._unseen):
+            unseen = self._unseen[subscriber]
             for name in changes:
                 unseen.add(name)
             for name in deadlines:
                 unseen.add(name)
             if len(unseen) > 2 * len(self.changed_by) + UNSEEN_SPARE:
-                del self._unseen[follower]
+                del self._unseen[subscriber]
 
     def deadline_of(self, name: str) -> int | None:
         """An item's deadline."""

@@ -105,7 +105,7 @@ cdef class StoreView:
     cpdef check_write(self, str name)
     cpdef kept(self, ValueType form, str name, value, before=*)
     cdef _encode(self, ValueType form, value, before)
-    cdef _kept_on_stage(self, ValueType form, str name, value, before)
+    cdef _encode_for_log(self, ValueType form, str name, value, before)
     @cython.locals(transaction=MachineTransaction, notes=Purpose)
     cdef _note_replaced(self, ValueType form, str name)
     @cython.locals(is_set=bint, form=ValueType)

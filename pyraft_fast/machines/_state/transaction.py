@@ -390,20 +390,20 @@ class StoreView:
         # After a migration's switch, the store may still have the old version's value. A change in
         # flight comes from the new version, and needs no conversion.
         if self.conversion is None or stored is None or (overlay and name in overlay.items):
-            return stored if self.first_defaults is None else self.with_first(name, stored)
+            return stored if self.first_defaults is None else self.with_first_defaults(name, stored)
         return self.conversion.current(name, stored)
 
     def raw(self, name: str) -> Any:
         """Like `found`, for indexes: without the changes in flight, and even if it has expired."""
         stored = get_untracked(self.data, name)
         if self.conversion is None or stored is None:
-            return stored if self.first_defaults is None else self.with_first(name, stored)
+            return stored if self.first_defaults is None else self.with_first_defaults(name, stored)
         try:
             return self.conversion.current(name, stored)
         except CommandError:  # commands that fetch this item report the error
             return None
 
-    def with_first(self, name: str, stored: Any) -> Any:
+    def with_first_defaults(self, name: str, stored: Any) -> Any:
         """Fill in the fields that a value lacks, if this class has changed their first default."""
         if self.first_defaults is None or stored is None:
             return stored
@@ -624,7 +624,7 @@ class StoreView:
         try:
             if self.overlay is None:
                 return self._encode(form, value, before)
-            return self._kept_on_stage(form, name, value, before)
+            return self._encode_for_log(form, name, value, before)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
                 f"{self.transaction.command} cannot store {self.title}[{name!r}] as {form.title}: "
@@ -637,7 +637,7 @@ class StoreView:
             return form.keep_legacy(value, before, self.transaction.is_write)
         return form.keep(value, before, self.transaction.is_write)
 
-    def _kept_on_stage(self, form: ValueType, name: str, value: Any, before: Any) -> Any:
+    def _encode_for_log(self, form: ValueType, name: str, value: Any, before: Any) -> Any:
         """Encode a value, and carry over the parts that only other releases can read."""
         if form.has_records and before is None and name not in self.removed:
             self._note_replaced(form, name)

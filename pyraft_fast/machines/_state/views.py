@@ -152,7 +152,7 @@ class Spellings(View):
         self._names: dict[str, tuple[str, ...]] = {}
         self.asked: dict[str, set[str]] = {}
         self._in_flight: dict[str, set[str]] = {}
-        self._unseen: set[str] | None = None  # see `Overlay.follow`
+        self._unseen: set[str] | None = None  # see `Overlay.subscribe`
         self._has_warned = False
 
     def _clear(self) -> None:
@@ -169,9 +169,9 @@ class Spellings(View):
     def _follow(self, overlay: Overlay) -> None:
         """Bring `_in_flight` up to date."""
         unseen = self._unseen
-        if unseen is None or not overlay.is_followed(self, unseen):
+        if unseen is None or not overlay.is_subscribed(self, unseen):
             self._in_flight = {}
-            unseen = self._unseen = overlay.follow(self)
+            unseen = self._unseen = overlay.subscribe(self)
 
         for name in unseen:
             canonical = self._canonical(name)

@@ -84,7 +84,7 @@ def completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> 
 def _complete(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
     form = view.transaction.current_rules().writer_of(view.form_of(name))
     notes = noting()
-    completed = view.with_first(name, stored)
+    completed = view.with_first_defaults(name, stored)
     form.fetch(completed, notes)
     if is_urgent and not notes.lacks_generated:
         return stored

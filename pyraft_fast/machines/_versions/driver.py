@@ -76,7 +76,7 @@ class MigrationDriver:
         self._executor = executor
         self._cluster = cluster
         self._drivers = drivers
-        self._step = 0  # such as REHEARSED, during a migration
+        self._phase = 0  # such as REHEARSED, during a migration
         self._job: Job | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
@@ -138,7 +138,7 @@ class MigrationDriver:
                 yield from self._report(error)
                 return
             finally:
-                self._step = 0
+                self._phase = 0
 
         release = lineage.newest
         if lineage.entry.version == release.version and self._remember_code(release):
@@ -152,7 +152,7 @@ class MigrationDriver:
         entry, problem = self._lineage.entry, failure_text(error)
         if problem != entry.problem or entry.is_frozen:
             self._cluster.host.log_error(f"{self._lineage.name}: {problem}")
-            yield from self._note(problem=problem, is_frozen=False)
+            yield from self._update_entry(problem=problem, is_frozen=False)
 
     def _remember_code(self, release: Release) -> bool:
         """Returns whether the migration has been edited under `dev` since the previous call."""
@@ -168,7 +168,7 @@ class MigrationDriver:
 
         # First finish or clear away what a migration has left.
         if entry.is_frozen:  # by a job that was interrupted
-            return self._note(is_frozen=False)
+            return self._update_entry(is_frozen=False)
         if entry.spare:
             return self._submit(MIGRATE, "discard")
         if entry.converting and entry.is_computed:
@@ -191,14 +191,14 @@ class MigrationDriver:
 
         if following is not None and self.is_shared(following):
             if (obstacle := self._obstacle()) and not entry.has(Problem.FAILED):
-                return None if entry.problem == obstacle else self._note(problem=obstacle)
+                return None if entry.problem == obstacle else self._update_entry(problem=obstacle)
             return self._migrate(following)
-        return self._note(problem="") if entry.problem else None
+        return self._update_entry(problem="") if entry.problem else None
 
     def _due_during_rollout(self, usable: Release | None, entry: CatalogEntry) -> Job | None:
         """Return a job that cannot wait until all nodes share a class. `usable` is ours, if any."""
-        if entry.complete and self._has_older_class():
-            return self._note(complete=[])  # it may store values without the newer fields
+        if entry.complete and self._has_mixed_classes():
+            return self._update_entry(complete=[])  # it may store values without the newer fields
         if usable is None or entry.has(Problem.FAILED):
             return None
         fields = usable.recorded_generated(entry) - self._unblocked
@@ -208,7 +208,7 @@ class MigrationDriver:
         """Return the next job for a class that all nodes have: record it, then complete values."""
         lineage = self._lineage
         if not lineage.is_recorded(shared):
-            return self._note(**lineage.record(shared))
+            return self._update_entry(**lineage.record(shared))
         fields = lineage.incomplete(shared)
         return self._complete(shared, fields[0]) if fields else None
 
@@ -231,24 +231,24 @@ class MigrationDriver:
     def _obstacle(self) -> str:
         """Return the problem to record if another machine of the release has failed, or ""."""
         for other in self._others():
-            if not other._step and other._lineage.entry.has(Problem.FAILED):
+            if not other._phase and other._lineage.entry.has(Problem.FAILED):
                 return f"it waits for the migration of {other._lineage.name}, which has failed"
         return ""
 
-    def _await_others(self, step: int, meanwhile: Callable[[], Iterable[float]] = _no_job) -> Job:
+    def _await_others(self, phase: int, meanwhile: Callable[[], Iterable[float]] = _no_job) -> Job:
         """Announce how far we have come, and wait until the release's other machines are as far.
 
         The job `meanwhile` runs before each pause. Raises TryAgain if one of the others has failed.
         """
-        self._step = step
-        while any(other._step < step for other in self._others()):
+        self._phase = phase
+        while any(other._phase < phase for other in self._others()):
             if obstacle := self._obstacle():
-                yield from self._note(problem=obstacle, is_frozen=False)
+                yield from self._update_entry(problem=obstacle, is_frozen=False)
                 raise TryAgain
             yield from meanwhile()
             yield POLL_SECONDS
 
-    def _has_older_class(self) -> bool:
+    def _has_mixed_classes(self) -> bool:
         """Whether the nodes have different classes for the version in charge."""
         nodes = self._cluster.machine_offers().values()
         name = self._lineage.name
@@ -314,7 +314,7 @@ class MigrationDriver:
         if not may_go_on or self._lineage.entry.schema != schema:
             raise TryAgain
 
-    def _note(self, **changes: Any) -> Job:
+    def _update_entry(self, **changes: Any) -> Job:
         """Return the job that changes these fields of the catalog entry."""
         entry = self._lineage.entry.but(**{"version": self._lineage.version, **changes})
         return self._submit(MIGRATE, "note", entry.encode())
@@ -453,7 +453,7 @@ class MigrationDriver:
             "migration with @converts would keep it writable"
         )
         leases = FrozenLeases(migration.plan, self._cluster.loop.time, self._submit)
-        yield from self._note(is_frozen=True, problem="")
+        yield from self._update_entry(is_frozen=True, problem="")
         yield from leases.extend_if_due()
 
         leases.note_fork()

@@ -140,9 +140,9 @@ class Lineage:
         """Tell a class's stores which defaults apply, and where generated ones may be missing."""
         fields = release.machine._fields
         fields.defaults = release.written_shape.defaults | self._kept_defaults(release)
-        self._restore_defaults(release)
+        self._set_up_first_defaults(release)
 
-        lacking = set(release.with_generated) - self._complete(release)
+        lacking = set(release.with_generated) - self._complete_fields(release)
         fields.is_incomplete = bool(lacking - release.tables.keys())
         for name, table in release.tables.items():
             table.is_incomplete = name in lacking
@@ -199,7 +199,7 @@ class Lineage:
         first = first if first and field in self._kept_fields(release) else {}
         return {path: first.get(path, own) for path, own in description.defaults[field].items()}
 
-    def _restore_defaults(self, release: Release) -> None:
+    def _set_up_first_defaults(self, release: Release) -> None:
         """Give a `FirstDefaults` to each store whose class has changed a default not yet stored."""
         for view in release.machine._fields, *release.tables.values():
             view.first_defaults = None
@@ -211,7 +211,7 @@ class Lineage:
                 view.first_defaults = view.first_defaults or FirstDefaults()
                 view.first_defaults.add(view.form_of(field), dict(changed))
 
-    def _complete(self, release: Release) -> set[str]:
+    def _complete_fields(self, release: Release) -> set[str]:
         """The fields whose values lack none of the defaults of a class."""
         entry = self._entry
         names = self._kept_fields(release).intersection(entry.complete) if entry.complete else set()
@@ -246,7 +246,9 @@ class Lineage:
         recorded["labels"] = new.labels
         recorded["has_own_codecs"] = not new.is_former
         recorded["complete"] = sorted(
-            name for name in self._complete(release) if new.schema[name] == entry.schema[name]
+            name
+            for name in self._complete_fields(release)
+            if new.schema[name] == entry.schema[name]
         )
         recorded["defaults"] = {
             name: packb(rules.writer_of(fields.forms[name]).completed(stored))

@@ -38,7 +38,9 @@ from pyraft_fast.machines._versions.outlines import Outlines
 from pyraft_fast.machines._versions.renames import open_questions
 from pyraft_fast.machines._versions.steps import MigrationSteps
 
-OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
+INTERNAL_MACHINES: Final = (
+    "leader-tasks",
+)  # machines that a node adds by itself, while it needs them
 
 
 class Registry(MachineVersions):
@@ -119,7 +121,9 @@ class Registry(MachineVersions):
 
     def warnings(self) -> list[str]:
         databases = self._transaction.databases
-        unclaimed = databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*OURS}
+        unclaimed = (
+            databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*INTERNAL_MACHINES}
+        )
         warnings = [
             advice.unclaimed(name)
             for name in sorted(unclaimed)
@@ -138,7 +142,7 @@ class Registry(MachineVersions):
         A release may move data into a new machine, from the `migrate` of an old one. Until that has
         run, the new machine would seem empty to its callers.
         """
-        if lineage.entry.version or lineage.next or lineage.name in OURS:
+        if lineage.entry.version or lineage.next or lineage.name in INTERNAL_MACHINES:
             return ""
         if self._has_versions:
             for name, other in self.lineages.items():
@@ -318,7 +322,7 @@ class Registry(MachineVersions):
         for words in self.local_entries(*due):
             self.apply(None, words)
 
-    def _doing(self, name: str, entry: catalog.CatalogEntry) -> str:
+    def _progress_of(self, name: str, entry: catalog.CatalogEntry) -> str:
         """The progress of a machine's migration or completion. Only the leader knows all of it."""
         if entry.is_frozen:
             return "read-only while it runs"
@@ -337,7 +341,7 @@ class Registry(MachineVersions):
         for name, lineage in self.lineages.items():
             if lineage.entry.problem:
                 failed.append(f"{name}: {lineage.entry.problem}")
-            if progress := self._doing(name, lineage.entry):
+            if progress := self._progress_of(name, lineage.entry):
                 doing.append(f"{name}: {progress}")
             if reason := self._why_waiting(lineage):
                 waiting.append(f"{name} waits for {reason}")
@@ -392,7 +396,7 @@ class Registry(MachineVersions):
             "possible": max([version, *shared_versions]),
             "items": sum(len(store.data) for store in tables),
             "nodes": usable,
-            "migration": self._doing(name, entry),
+            "migration": self._progress_of(name, entry),
             "problem": entry.problem or conflict,
             "backup": entry.backup,
             "removed": catalog.removed_with_data(databases, name),
