@@ -40,7 +40,7 @@ def in_terms_of(old: Type, new: Type) -> Type:
             # Release 0.8 does not record the items of a custom container.
             found[name] = new[name]
         elif name == CUSTOM and not parts and new.keys() & {"True", "False"}:
-            # To msgspec 0.21, a Literal with booleans is a custom type.
+            # msgspec 0.21 does not support a Literal with booleans, so it was recorded as custom.
             found |= {other: new[other] for other in new if other != "None"}
         elif (
             kind == "tuple"
