@@ -1,1 +1,42 @@
-"""Compares this node's data with those of the other nodes."""
+"""Notices when the same log gives different data on different nodes, or in a replay.
+
+Raft gives all nodes the same log. They have the same data only if every command is deterministic,
+and a program's write handler may call `time.time()` or read a setting. So each node hashes what its
+commands change, and compares the hashes. `_server.repair` decides what follows from a difference.
+docs/troubleshooting.md lists what this catches, and what it misses.
+
+Terms
+-----
+- A *digest* is a 64-bit hash of the changes that a command or a log entry has made. The keyspace
+  records them (`ext/keyspace/_keyspace_changes.pxi`). Replies, and keys that were only read, are
+  left out, because they may differ between healthy nodes.
+- An entry's *outcome* is the digest of only those commands that we do not trust, such as handlers
+  and scripts. It covers what they stored and whether they failed. An entry of plain SETs has none.
+- A *sampled* entry is digested in full, with its built-in commands.
+- The *mode* is the value of `--digests`. Mode `sampled` takes all outcomes, and samples every 16th
+  entry. Mode `all` samples every entry, and delays replies until a majority agrees. Mode `off`
+  compares nothing.
+- A *note* is a message between serving processes, which bypasses the log and may be lost.
+  `send_note("", ...)` sends one to all other members. A *report* is a note with a node's digests.
+
+Modules
+-------
+    running_digest.py    adds up this node's digests as entries are applied
+    judge.py             compares them with the other nodes' reports, without I/O
+    guard.py             sends and receives the reports, and holds clients; start reading here
+    culprit.py           narrows a difference down to one entry and one command
+    held_replies.py      delays replies in mode `all`
+    peers.py             remembers which nodes could send a snapshot, and which are stuck
+    marker.py            keeps a node that stopped for a difference from starting again
+    outcomes.py          compares a replay after a crash with this node's own first run
+    check_scheduler.py   has large containers digested in full, in a later entry
+
+All of this runs in the serving loop's thread. Only the file of outcomes is synced in another.
+
+Rules
+-----
+- Every node decides for itself whether it differs. The leader's data have no special weight here.
+- Before a turn sends replies, it writes its outcomes and compares the reports that have arrived.
+- A node sends no report while its data hold only part of a snapshot or of an entry.
+- A lost report only delays a comparison, because the sums in the next one cover the same entries.
+"""

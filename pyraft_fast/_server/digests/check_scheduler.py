@@ -1,7 +1,15 @@
-"""Decides when large containers are checked in full; see `_commands.state.full_checks`.
+"""Decides when large containers are digested in full.
 
-The leader proposes the checks. One that has loaded a snapshot does not know what was fetched before
-it, so any other node proposes those that it has waited for in vain.
+Suppose a handler changes one item of a dict that has 100,000. Digesting the whole dict on each call
+would be too slow, so the handler's digest sees only a few items, and the key is added to its
+database's `unchecked` keys. This module proposes a FULL_CHECK entry with the oldest such keys. All
+nodes then digest them at the same index of the log (`_commands.state.full_checks`).
+
+Checks are rate-limited. Each adds the number of values that it visited to `FullChecks.cost`, and we
+subtract VALUES_PER_SECOND every second. The leader proposes the next check when nothing is left.
+
+Snapshots do not hold the `unchecked` keys, so a leader that has loaded one may not know them all. A
+follower therefore proposes a check itself if its oldest key has waited too long.
 """
 
 from __future__ import annotations
@@ -15,12 +23,12 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.store import Store
 
-VALUES_PER_SECOND: Final = 200_000  # which take 1 % of the time, or 3 % with enums among them
+VALUES_PER_SECOND: Final = 200_000  # checks then take 1 % of the time, or 3 % with enums
 KEYS_MAX: Final = 1000  # in one entry
 KEYS_LENGTH_MAX: Final = 64 * KIB  # their total length, unless there is only one
 OVERDUE_SECONDS: Final = 15  # before a follower proposes
-RECHECK_SECONDS: Final = 10  # for a key with a fault, which a built-in command may have removed
-AFTER_REPAIR_MS: Final = 60_000
+RECHECK_SECONDS: Final = 10  # between checks of a key whose value cannot be stored
+AFTER_REPAIR_MS: Final = 60_000  # the length of the pause in `_is_paused`
 
 
 class CheckScheduler:
@@ -31,21 +39,27 @@ class CheckScheduler:
         self._checks = store.databases.full_checks
         self._propose = propose
         self._seconds = 0
-        self._last_database = 0  # they take turns
-        self._awaited: object = None  # the oldest note; a key gets a new one after each check
+        self._last_database = 0  # the one that was checked last; databases take turns
+        # On a follower, the set that `unchecked` holds for its oldest key. A key that is checked
+        # and then fetched again gets a new set, so the identity shows whether a check has happened.
+        self._awaited: object = None
         self._awaited_since = 0
 
     def second_passed(self, is_serving: bool, is_leader: bool, now_ms: int) -> None:
         """Propose a check if one is due. `now_ms` is the log's clock."""
         databases = self._store.databases
         if not is_serving or self._store.level < rules.FULL_CHECKS:
-            self._checks.cost = 0  # a replay's checks were paid for long ago
+            self._checks.cost = 0  # checks that are only replayed must not delay new ones
             return
+
         self._seconds += 1
         self._checks.cost = max(0, self._checks.cost - VALUES_PER_SECOND)
         if self._seconds % RECHECK_SECONDS == 0:
+            # A fault is a value that no snapshot can hold. A built-in command may have removed it
+            # since, and only another check would notice that.
             for number, key in self._checks.faults:
                 databases.enter(number).tracker.stored.unchecked.setdefault(key, set())
+
         store = self._next_database()
         if store is None or self._is_paused(now_ms):
             return
@@ -56,18 +70,24 @@ class CheckScheduler:
             self._propose([FULL_CHECK, store.number, _oldest_keys(store)])
 
     def _is_paused(self, now_ms: int) -> bool:
-        """Older levels suspend no handler after a check, so repairs would never end."""
+        """Whether checks must wait because one has led to a repair in the last minute.
+
+        At older agreement levels, such a repair does not suspend the handler that is to blame.
+        Without a pause, one repair would follow the other.
+        """
         if self._store.level >= rules.SUSPECTED_HANDLERS:
             return False
         return self._store.databases.repairs.has_differed(FULL_CHECK, now_ms - AFTER_REPAIR_MS)
 
     def _next_database(self) -> Store | None:
+        """Return the next database that has unchecked keys, going round by number."""
         stores = self._store.databases.selectable()
         waiting = [store for store in stores if store.tracker.stored.unchecked]
         later = [store for store in waiting if int(store.number) > self._last_database]
         return next(iter(later or waiting), None)
 
     def _is_overdue(self, store: Store) -> bool:
+        """Whether the leader is late with the oldest key, even allowing for the rate limit."""
         oldest = next(iter(store.tracker.stored.unchecked.values()))
         if oldest is not self._awaited:
             self._awaited = oldest
@@ -76,6 +96,7 @@ class CheckScheduler:
 
 
 def _oldest_keys(store: Store) -> list[object]:
+    """Return as many of the oldest unchecked keys as fit into one entry."""
     keys: list[object] = []
     length = 0
     for key in islice(store.tracker.stored.unchecked, KEYS_MAX):

@@ -1,6 +1,13 @@
 """Finds the first entry, and the commands in it, whose results differ from another node's.
 
+Running sums show only that something differs. The operator needs the command's name, and so does a
+repair that suspends it. If node 2 agreed with us at entry 100 and differs at entry 140:
+
+1. We ask it for the digests of entries 101 to 140. The first that differs from ours is 117.
+2. We ask for entry 117 alone. That reply has the digests of its commands, and `pay` differs.
+
 Later commands may differ only because they read what the first one stored, so they are not blamed.
+The search may end without a name, since nodes keep only their recent digests.
 """
 
 from __future__ import annotations
@@ -36,7 +43,11 @@ class CulpritSearch:
         self.index, self.names = 0, []
 
     def begin(self, nid: str, peer: PeerDigests) -> None:
-        """Ask a node that differs. Digests of single entries mean the same only in one mode."""
+        """Start or repeat the search with a node that differs.
+
+        This does nothing if that node has another mode. The modes sample different entries, so the
+        digests of single entries would differ even for the same data.
+        """
         if peer.mode == self._track.mode:
             self._ask(nid, min(peer.agreed + 1, peer.differs), peer.differs)
 

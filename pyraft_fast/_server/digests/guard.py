@@ -1,8 +1,12 @@
 """Exchanges digests with the other nodes, and keeps clients away from data that may be wrong.
 
-It connects `running_digest` and `digests` to the serving loop. When a node differs, `repair`
-decides what follows: the guard holds clients until a majority has confirmed the data, or it stops
-this node with a message that names the entry and the command.
+`Track` computes this node's digests, and `Judge` compares them. This module adds
+the messages and the timers. When it learns of a difference, it starts a search for the culprit and
+tells `_server.repair`, which may call back:
+
+- `hold`, to serve no clients until a majority has confirmed this node's data;
+- `forget`, to compare afresh after a repair;
+- `halt`, to stop this node with a message that names the entry and the command.
 """
 
 from __future__ import annotations
@@ -34,8 +38,11 @@ from pyraft_fast.errors import ProtocolError
 
 logger = get_logger(__name__)
 
-REPORT_SECONDS: Final = 0.1  # between notes in mode `sampled`: each wakes every process there is
-HALT_SECONDS: Final = 0.5  # between serving nothing and stopping: time to ask, and to be asked
+# The least time between reports in mode `sampled`. Each one wakes all processes of the cluster.
+REPORT_SECONDS: Final = 0.1
+# A halted node waits this long before it exits, so that all nodes can finish their culprit
+# searches.
+HALT_SECONDS: Final = 0.5
 EXIT_DIVERGED: Final = 4
 CURE: Final = (
     "A write handler must not use the clock, random or the order of a set (use node.now(), "
@@ -45,7 +52,15 @@ CURE: Final = (
 
 
 class Guard:
-    """Compares this node with the others, and holds its clients. Loop thread only."""
+    """Compares this node with the others, and holds its clients. Loop thread only.
+
+    It calls into the shard through four functions:
+
+    - `arm` starts the timer that calls `sweep`.
+    - `on_wrong` must discard all replies that have not been sent yet.
+    - `on_hold_changed` says that `is_undecided` has changed.
+    - `on_difference` says that some node differs. It is called repeatedly while that lasts.
+    """
 
     def __init__(
         self,
@@ -66,26 +81,28 @@ class Guard:
         self.search = CulpritSearch(self.track, link.send_note)
         self.peers = Peers(loop.time)
         self._on_difference = on_difference
-        self._on_wrong = on_wrong  # no answer that is under way may leave
-        self._on_hold_changed = on_hold_changed  # see `is_undecided`
+        self._on_wrong = on_wrong
+        self._on_hold_changed = on_hold_changed
+
         self.is_undecided = False  # clients are held, because this node may be wrong
         self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
         self.holder: HeldReplies | None = None
         if mode == ALL:
             self.holder = HeldReplies(loop, lambda: self.track.index, lambda: self.agreed, arm)
+
         self._host = host
         self._loop = loop
         self._link, self._state = link, state
         self._folder, self._disk = settings.folder, disk
-        self._reported_at = 0.0  # loop time of the last note about this node
+        self._reported_at = 0.0  # the loop's time at our last report
         self._will_report = False
         self._judged = 0  # the index at the last `turn`
-        self._warned: set[str] = set()
+        self._warned: set[str] = set()  # the differing nodes that we have logged
         self._awaited = 0  # the entry up to which a majority must agree before clients are served
-        self._has_dropped = False  # the answers that were under way
+        self._has_dropped = False  # `on_wrong` has been called during this hold
 
     def members(self, members: Members) -> None:
-        """The membership changed."""
+        """Compare with these members from now on. The majority may change with them."""
         self.judge.members(
             (member.nid, member.incarnation, member.role == "voter") for member in members.members
         )
@@ -100,14 +117,21 @@ class Guard:
             waited = judge.waits
             if waited:
                 judge.applied()
+
+            # If any node is in mode `all`, its replies wait for our report, so we send it at once.
+            # Otherwise one report covers all entries of REPORT_SECONDS.
             if judge.is_asked_for_all or (track.fresh and self._is_due()):
                 self._send_report()
             elif (track.fresh or track.has_new_outcomes) and not self._will_report:
                 self._will_report = True
                 wait = self._reported_at + REPORT_SECONDS - self._loop.time()
                 self._loop.call_later(max(wait, 0.0), self._send_late)
+
             if waited or self.holder is not None:
                 self._changed()
+
+        # To save time, the shard skips this method while the flag is off. A new digest or a report
+        # from another node turns it on again.
         track.needs_guard = judge.waits or judge.is_asked_for_all
 
     def _is_due(self) -> bool:
@@ -115,6 +139,7 @@ class Guard:
         return self.holder is not None or self._loop.time() - self._reported_at >= REPORT_SECONDS
 
     def _send_late(self) -> None:
+        """Send the report that `turn` has put off, unless another has covered its entries."""
         self._will_report = False
         if self.track.fresh or self.track.has_new_outcomes:
             self.tick()
@@ -130,7 +155,7 @@ class Guard:
     def _send_report(self) -> None:
         self._reported_at = self._loop.time()
         if self.judge.alone:
-            self.track.take_fresh(0)
+            self.track.take_fresh(0)  # discards them, or they would pile up
         elif not self._state.is_partial():
             self._link.send_note("", encode(self.judge.report()))
 
@@ -144,6 +169,7 @@ class Guard:
         except ProtocolError as error:
             logger.warning("node %s: %s", nid, error)
             return
+
         if isinstance(note, DigestReport):
             self.peers.reported(nid, note.index)
             if not self._state.is_halted:
@@ -152,7 +178,7 @@ class Guard:
                 self._changed()
         elif isinstance(note, DigestRequest):
             self.search.answer(nid, note)
-        elif self._warned:
+        elif self._warned:  # a reply to our search matters only while some node differs
             self.search.receive(nid, note)
 
     def _changed(self) -> None:
@@ -162,11 +188,13 @@ class Guard:
             return
         if self.track.mode == ALL:
             self.agreed = judge.agreed()
+
         differing = judge.differing()
         for nid in sorted(differing.keys() - self._warned):
             self._warn(nid, differing[nid].differs)
             self.search.begin(nid, differing[nid])
         self._warned = set(differing)
+
         if differing:
             self._on_difference()
         elif self.search.index:
@@ -191,7 +219,8 @@ class Guard:
     def hold(self, is_wrong: bool) -> None:
         """Serve no clients until a majority has confirmed the data as they are now.
 
-        With `is_wrong`, the answers that are under way never leave.
+        Pass `is_wrong` if it is already certain that no majority has these data, or that a repair
+        replaces them. Replies that have not been sent yet are then discarded.
         """
         self._awaited = self.track.index
         if is_wrong and not self._has_dropped:
@@ -209,7 +238,11 @@ class Guard:
         self._loop.call_soon(self.tick)
 
     def halt(self, text: str, describe: Callable[[], str]) -> None:
-        """Stop this node for good. `describe` is asked last, when the search has had its time."""
+        """Stop serving at once, write the divergence marker, and exit after HALT_SECONDS.
+
+        `text` must fit after "this node's". `describe` says where the difference began. It is
+        called just before the exit, when the culprit search has had time to finish.
+        """
 
         def stop() -> None:
             advice = way_on(self._folder, self._host.nid)
@@ -238,7 +271,7 @@ class Guard:
         return not self.holder.idle
 
     def info(self) -> dict[str, object]:
-        """The guard's fields for INFO."""
+        """Return the fields about digests and repairs for INFO."""
         judge = self.judge
         return {
             "digests": self.track.mode,

@@ -33,7 +33,7 @@ class ReplyRecipient(Protocol):
 
 
 class HeldReply(NamedTuple):
-    """One answer on hold until `due` is agreed on."""
+    """A reply that waits until a majority agrees up to the log index `due`."""
 
     due: int
     deadline: float
@@ -43,9 +43,10 @@ class HeldReply(NamedTuple):
 
 
 class HeldReplies:
-    """Answers of one node on hold, oldest first. Loop thread only.
+    """The queue of a node's held replies, oldest first. Loop thread only.
 
-    `applied` and `agreed` tell how far this node and a majority are; `arm` asks for `sweep`.
+    `applied` returns this node's applied index, and `agreed` the index up to which a majority has
+    the same data. `arm` starts the timer that calls `sweep`.
     """
 
     def __init__(
@@ -69,7 +70,10 @@ class HeldReplies:
         return not self._held
 
     def hold(self, receiver: ReplyRecipient, answer: object, nbytes: int = 0) -> bool:
-        """Keep an answer back; False when it may leave at once."""
+        """Take over a reply, or return False if the caller may send it at once.
+
+        If the queue is full, the reply is dropped and its recipient is told. That returns True too.
+        """
         due = self._applied()
         if not self._held and self._agreed() >= due:
             return False
@@ -102,7 +106,7 @@ class HeldReplies:
             self._lapse_first()
 
     def drop(self) -> None:
-        """Give up everything."""
+        """Drop all held replies, and tell their recipients that the outcome is unknown."""
         while self._held:
             self._lapse_first()
 

@@ -7,6 +7,8 @@ a majority: either a majority has other data, or there is no majority for any da
 Reports can be late, early, repeated or lost. A bounded number of digests for entries that we have
 not applied yet wait here, and those too old to compare are ignored. A difference is remembered
 until a repair, until the other node leaves, or until our sums agree from the same starting index.
+
+The first half of this module defines the three notes about digests, and their encoding.
 """
 
 from __future__ import annotations
@@ -34,11 +36,12 @@ from pyraft_fast.errors import ProtocolError
 
 VERSION: Final = 1  # of digests and their encoding; other versions are ignored
 PAIRS_MAX: Final = 512  # digests per message
-WAITING_MAX: Final = 64  # sums of a node that is ahead
+WAITING_MAX: Final = 64  # reports that we keep from a node that is ahead of us
+# The kinds of notes; docs/contributing/formats.md has their layouts.
 REPORT: Final = 0
 ASK: Final = 1
 ANSWER: Final = 2
-NEVER: Final = (1 << 63) - 1
+NEVER: Final = (1 << 63) - 1  # larger than any index
 
 
 class DigestReport(NamedTuple):
@@ -46,9 +49,9 @@ class DigestReport(NamedTuple):
 
     mode: str
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
-    sampled: Sum
-    every: Sum | None
-    pairs: list[tuple[int, int]]
+    sampled: Sum  # over every 16th entry and all outcomes
+    every: Sum | None  # over all entries; only in mode `all`
+    pairs: list[tuple[int, int]]  # (index, digest) of the sampled entries since the last report
 
 
 class DigestRequest(NamedTuple):
@@ -59,7 +62,10 @@ class DigestRequest(NamedTuple):
 
 
 class DigestReply(NamedTuple):
-    """The remaining details of the entries that were asked for."""
+    """The answer to a `DigestRequest`, as far as the node still has those digests.
+
+    `pairs` holds (index, digest). `commands` is empty unless the request was for a single entry.
+    """
 
     low: int
     high: int
@@ -85,7 +91,7 @@ _decode_report: Final = msgpack.Decoder(
 
 
 def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
-    """A note as bytes; msgpack."""
+    """Encode a note in msgpack."""
     if isinstance(note, DigestReport):
         sums = [*note.sampled, *(note.every or ())]
         flat = [word for pair in note.pairs for word in pair]
@@ -97,7 +103,7 @@ def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
 
 
 def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply | None:
-    """The note in bytes of another node; None for one of another version.
+    """Decode another node's note, or return None if it has another version.
 
     Raises ProtocolError for anything malformed.
     """
@@ -139,26 +145,32 @@ class PeerDigests:
     __slots__ = ("agreed", "bases", "differs", "early", "mode", "waiting")
 
     def __init__(self) -> None:
-        self.mode = ""  # unheard of
+        self.mode = ""  # empty until its first report
         self.agreed = 0  # the newest index at which its data were this node's
         self.differs = 0  # the first index at which they were known not to be; 0: never
         self.early: dict[int, int] = {}  # digests of entries that are not applied here yet
-        self.waiting: list[DigestReport] = []  # sums at such indexes
-        # Differences of sums that began at different places: (over all entries, begins) -> words
+        self.waiting: list[DigestReport] = []  # reports whose sums are for such entries
+        # The offsets that `same_sums` expects, by (is over all entries, our start, their start).
         self.bases: dict[tuple[bool, int, int], int] = {}
 
     def same_sums(self, mine: Sum, theirs: Sum, every: bool) -> tuple[bool, bool]:
-        """Whether the sums agree, and whether they cover the same entries."""
+        """Return whether two sums at one index agree, and whether they cover the same entries.
+
+        A node that loads a snapshot without sums starts counting there. If ours began at entry 0
+        and theirs at entry 500, the totals differ by the digests of the first 500 entries. We note
+        that offset at the first comparison, and the sums agree for as long as it stays the same.
+        """
         apart = (mine.total - theirs.total) & WORD
         if mine.since == theirs.since:
             return apart == 0, True
+
         if len(self.bases) > WAITING_MAX:
             self.bases.clear()
         base = self.bases.setdefault((every, mine.since, theirs.since), apart)
         return base == apart, False
 
     def differ(self, index: int) -> None:
-        """Record a difference."""
+        """Record a difference at `index`, unless an earlier one is known."""
         self.differs = min(self.differs or index, index)
 
 
@@ -177,7 +189,10 @@ class Judge:
         self.is_asked_for_all = track.mode == ALL
 
     def members(self, members: Iterable[tuple[str, int, bool]]) -> None:
-        """The membership: (node, incarnation, whether it votes), this node included."""
+        """Set the members, this node included, as (node id, incarnation, whether it votes).
+
+        We forget a node that has left, or has returned with new files and so a new incarnation.
+        """
         now = list(members)
         self.voters = [nid for nid, _, votes in now if votes]
         incarnations = {nid: incarnation for nid, incarnation, _ in now if nid != self._nid}
@@ -195,6 +210,7 @@ class Judge:
             peer.bases.clear()
 
     def _check(self) -> None:
+        """Recompute `waits` and `is_asked_for_all`, which are read too often to be properties."""
         peers = self._peers.values()
         self.waits = any(peer.early or peer.waiting for peer in peers)
         self.is_asked_for_all = ALL in (self._track.mode, *(peer.mode for peer in peers))
@@ -214,6 +230,8 @@ class Judge:
         peer.mode = report.mode
         if report.mode == OFF:
             return
+
+        # The other node may be ahead of us. `applied` compares that part when we get there.
         for index, digest in report.pairs[-PAIRS_MAX:]:
             if index > self._track.index:
                 if len(peer.early) < ENTRIES_MAX:
@@ -245,13 +263,18 @@ class Judge:
             peer.differ(index)
 
     def _compare_sums(self, peer: PeerDigests, report: DigestReport) -> None:
+        """Compare a report's sums with ours at its index, and update `peer`."""
         mine = self._track.at(report.index)
         if mine is None or report.index < self._floor:
             return
+
         if mine.every is not None and report.every is not None:
             same, whole = peer.same_sums(mine.every, report.every, True)
         else:
             same, whole = peer.same_sums(mine.sampled, report.sampled, False)
+
+        # Only sums with the same start can clear a known difference. With different starts, it may
+        # be hidden in their offset.
         if not same:
             peer.differ(report.index)
         elif whole or not peer.differs:
@@ -262,7 +285,10 @@ class Judge:
     # Conclusions
 
     def verdict(self) -> list[str]:
-        """The voters that differ, if the rest are no majority. They may differ among themselves."""
+        """Return the voters that have outvoted this node, or [] if it may still have a majority.
+
+        Of three voters, both others must differ from us. They need not agree with each other.
+        """
         others = sorted(nid for nid in self.differing() if nid in self.voters)
         return others if len(self.voters) - len(others) <= len(self.voters) // 2 else []
 
@@ -284,7 +310,7 @@ class Judge:
     def agreed(self) -> int:
         """The highest index up to which a majority is known to have this node's data.
 
-        A node that digests nothing cannot object.
+        It is computed like Raft's commit index. A node in mode `off` counts as always agreeing.
         """
         if not self.voters:
             return self._track.index
@@ -306,7 +332,7 @@ class Judge:
         return NEVER if peer.mode == OFF else peer.agreed
 
     def report(self) -> DigestReport:
-        """Build this node's report."""
+        """Build this node's report, and mark its new digests as reported."""
         track = self._track
         pairs = track.take_fresh(PAIRS_MAX)
         return DigestReport(track.mode, track.index, track.sampled, track.all, pairs)

@@ -15,13 +15,13 @@ MARK_BYTES_MAX = 4096
 
 
 def mark_diverged(folder: str, nid: str, text: str, disk: Disk = OS_DISK) -> None:
-    """Leave the mark, durable when this returns. Raises OSError."""
+    """Write and sync the marker. `text` must fit after "because its". Raises OSError."""
     data = (text.replace("\n", " ") + "\n").encode("utf-8", "replace")[:MARK_BYTES_MAX]
     replace_file(disk, NodeFile.DIVERGED.path(folder, nid), [data])
 
 
 def refuse_diverged(folder: str, nid: str) -> None:
-    """Raise StartError when the mark is there."""
+    """Raise StartError with the recorded reason if the node has a marker."""
     path = NodeFile.DIVERGED.path(folder, nid)
     try:
         with open(path, encoding="utf-8", errors="replace") as file:

@@ -1,14 +1,22 @@
 """Records the outcome of each log entry, and compares a replay with what was recorded.
 
 An example: a node acknowledges `PAY a` at entry 50 and is killed. It starts again with another
-`FEE` in its environment, so entry 50 stores 80 instead of 99. The node notices that before it
-answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from another node, or
-asks its operator if no node has them. A single node exits.
+`FEE` in its environment, so entry 50 stores 80 instead of 99. If all nodes do that, comparing them
+reveals nothing. The record does, before the node answers anybody. The node then stalls
+(`upgrades.apply_stall`): it fetches the data from another node, or asks its operator if no node has
+them. A single node exits.
 
-A single node only warns if a plain handler may be the cause, and no file of the program has changed
-(`program_files`). Handlers written for pyraft call `time.time()`. The node exits all the same with
-`--on-divergence stop`, and under `pyraft-fast dev`, where an edit is the likely cause. There,
-edited handlers may replay the recorded entries.
+Handlers written for pyraft often call `time.time()`, and their node must still be able to restart.
+So a single node merely warns if a handler may be the cause, and no file of the program has changed.
+This exception does not apply with `--on-divergence stop`, or under `pyraft-fast dev`.
+
+Under `pyraft-fast dev`, the records have a second use: an edited handler may replay the log for as
+long as its outcomes match them.
+
+An outcome consists of two digests: `machines` for the commands of machines, and `keys` for all
+others. A record also names the index of the record before it, and so states that the entries in
+between had no outcome. A missing record only leaves its entries unchecked, so disk errors are
+logged and never stop the node. `_storage.outcomes` has the file format.
 """
 
 from __future__ import annotations
@@ -50,12 +58,12 @@ def _raise(error: CannotApply) -> NoReturn:
 
 
 class OutcomeCheck(Protocol):
-    """What the applier needs of `OutcomeLog`. A restore has a simpler one."""
+    """The part of `OutcomeLog` that the applier uses. A restore has a simpler implementation."""
 
     recorded_index: int
 
     def skip_to(self, index: int) -> None:
-        """The data are those of a snapshot of `index` now."""
+        """Continue after `index`, because a snapshot of that entry has been loaded."""
 
     def check(self, index: int, term: int) -> None:
         """Look at the outcome of the entry that was just applied."""
@@ -93,6 +101,7 @@ class OutcomeLog:
         stall.may_have_run = self._may_have_run
 
     def _may_have_run(self, index: int) -> bool:
+        """Whether an earlier run may have applied this entry. Without outcomes, any may have."""
         return index <= self.recorded_index or not self._outcome.is_on
 
     def open(self, incarnation: int, snapshot_index: int) -> None:
@@ -100,6 +109,7 @@ class OutcomeLog:
         if self._files is not None and incarnation == self._incarnation:
             return
         self.close()
+
         self._incarnation = incarnation
         self._files = OutcomeFiles(self._settings.folder, self._host.nid, incarnation, self._disk)
         try:
@@ -108,14 +118,17 @@ class OutcomeLog:
                 self.recorded_index = max(self.recorded_index, record.index)
         except OSError as error:
             self._warn_of_disk(error)
+
+        # If the program has write handlers, take the checksums of its files now. Later, clients
+        # would have to wait for that, and a deployment may have replaced the files.
         self._program_files.read()
         self._versions.refresh()
         if not all(map(self._versions.machines.machine_of, self._versions.mine.offers)):
-            self._program_files.loaded()  # now, before clients wait or a deploy replaces files
+            self._program_files.loaded()
         self._versions.set_comparing(is_under_dev() and snapshot_index < self.recorded_index)
 
     def skip_to(self, index: int) -> None:
-        """The data are those of a snapshot of `index` now."""
+        """Continue after `index`, because a snapshot of that entry has been loaded."""
         self._since = index
         if index >= self.recorded_index:
             self._versions.set_comparing(False)
@@ -146,7 +159,11 @@ class OutcomeLog:
         self._since = index
 
     def _may_hide_edit(self) -> bool:
-        """An outcome covers only part of a large container that is changed in place."""
+        """Whether, under `pyraft-fast dev`, a matching outcome fails to prove an edit harmless.
+
+        An outcome covers only part of a large container. If an edited handler has run and such a
+        container is still unchecked, it may hold other data than in the first run.
+        """
         versions = self._versions
         has_run_edits = not versions.accepted.keys().isdisjoint(versions.used)
         if not has_run_edits or versions.may_accept or not is_under_dev():
@@ -155,15 +172,22 @@ class OutcomeLog:
         return any(any(store.tracker.stored.unchecked.values()) for store in stores)
 
     def _stall_after(self, index: int, text: str, cure: str = CURE) -> None:
+        """Make the node stall as soon as the applier has finished the current entry."""
         error = CannotApply(text, index, is_begun=True, is_applied=True, cure=cure)
         self._stall.after_entry = partial(_raise, error)
 
     def _is_excused(self, index: int, is_machine: bool) -> bool:
-        """Warn of a different outcome that replaces the recorded one, or else stall."""
-        names = sorted(set(self._outcome.log[::2]))
+        """Handle an outcome that differs from the record. Return whether the node may go on.
+
+        If so, this logs a warning, and the caller records the new outcome. If not, the node stalls
+        after the entry. `is_machine` says that the digest of the machines differs.
+        """
+        names = sorted(set(self._outcome.log[::2]))  # the list alternates names and digests
         what = " or ".join(map(repr, names[:NAMES_SHOWN])) or "a built-in command"
         text = f"in entry {index} of the log, {what} has another outcome than when it first ran"
         versions = self._versions
+
+        # Does the exception for pyraft's handlers apply? See the top of this module.
         is_plain = self._outcome.has_handlers and not is_machine
         is_edited = any(
             f":{key}".endswith(f":{name}") for key in versions.on_trial for name in names
@@ -173,9 +197,11 @@ class OutcomeLog:
         if only_warns and (changed := self._program_files.changed()):
             text += f", and the code of {', '.join(changed[:NAMES_SHOWN])} has changed since"
             only_warns, is_edited = False, True
+
         if not (versions.may_accept or only_warns):
             self._stall_after(index, text, EDIT_CURE if is_edited else CURE)
             return False
+
         if what not in self._warned:
             self._warned.add(what)
             advice = ". With --on-divergence stop, the node would not have started"
@@ -199,18 +225,21 @@ class OutcomeLog:
 
     def write(self) -> None:
         """Write the new records, before the replies to their entries are sent."""
-        # Only after the replay, or a second start would find the refused code unchanged.
+        # Record the checksums of the program's files only after the replay has passed. If it fails
+        # because of an edit, the next start must see that edit too, or it would merely warn.
         is_replayed = self._since > self.recorded_index or self._versions.may_accept
         if is_replayed and self._outcome.has_handlers:
             try:
                 self._program_files.record()
             except OSError as error:
                 self._warn_of_disk(error)
+
         if self._append() and not self._will_sync and self._settings.fsync != "never":
             self._will_sync = True
             self._loop.call_later(SYNC_SECONDS, self._sync)
 
     def _append(self) -> bool:
+        """Append the new records without a sync. After a disk error, drop them and return False."""
         records = b"".join(self.unwritten)
         self.unwritten.clear()
         try:
@@ -245,14 +274,22 @@ class OutcomeLog:
                 files.sync()
 
     def tick(self, index: int, term: int) -> None:
-        """Record that the entries up to `index` had no further outcome. This is worth no sync."""
+        """Record that the entries since the last record, up to `index`, had no outcome.
+
+        A replay in which one of them has an outcome then counts as different. We do not sync for
+        this record alone.
+        """
         if self._outcome.is_on and self._files is not None and index > self._since:
             self.unwritten.append(self._files.encode(self._since, index, term, 0, 0))
             self._since = index
             self._append()
 
     def snapshot_taken(self, index: int) -> None:
-        """Drop the previous file if the log has none of its entries any more."""
+        """Drop the records that neither a restart nor a restore can need any more.
+
+        There are two files. The current one replaces the previous one when the log has dropped all
+        entries of the latter.
+        """
         if index >= self.recorded_index:
             self._recorded = RecordedOutcomes()
         if self._files is None:

@@ -1,7 +1,10 @@
-"""Which other nodes have data to offer, and which cannot go on by themselves.
+"""Tracks which other nodes could send a snapshot, and which are stuck, for `_server.repair`.
 
-A node sends digests only while its data are those of a whole entry, so its reports show what it
-could put into a snapshot. A node that is stuck says so several times a second.
+A node reports digests only while its data are complete. So a recent report up to entry 80 shows
+that its sender could write a snapshot that includes entry 80.
+
+A node is *stuck* if it cannot apply the log, or if no majority confirms its data. It says so
+several times a second. No message takes that back: the note simply expires.
 """
 
 from __future__ import annotations
@@ -17,14 +20,18 @@ REPORT_SECONDS: Final = 2.5  # for which a report is valid; idle nodes send one 
 
 
 class Stuck(NamedTuple):
-    """A node that waits for the others. The greatest of these is the one that should go on."""
+    """The note of a node that waits for the others.
+
+    If no node has the right data, one must go on with its own. The nodes choose the greatest of
+    these tuples, so the order of the fields matters.
+    """
 
     rank: int = 0  # 0: it cannot go on; 1: it could; 2: it needs no operator for that
-    entry: int = 0  # where it stands still
-    address: str = ""
+    entry: int = 0  # the index at which it has stalled
+    address: str = ""  # where an operator can send RAFT.ACCEPT
 
     def encode(self) -> bytes:
-        """As a note for other nodes."""
+        """Encode the note in msgpack."""
         return packb([*STUCK_NOTE, *self])
 
 
@@ -33,11 +40,11 @@ class Peers:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._reports: dict[str, tuple[int, float]] = {}
+        self._reports: dict[str, tuple[int, float]] = {}  # by node: (index, when that expires)
         self._stuck: dict[str, tuple[Stuck, float]] = {}
 
     def reported(self, nid: str, index: int) -> None:
-        """A node has sent its digests up to `index`."""
+        """Record that a node has just reported its digests up to `index`."""
         self._reports[nid] = index, self._clock() + REPORT_SECONDS
 
     def receive(self, nid: str, note: bytes) -> None:
@@ -48,14 +55,14 @@ class Peers:
             self._stuck[nid] = stuck, self._clock() + STUCK_SECONDS
 
     def stuck(self, nids: Collection[str]) -> dict[str, Stuck]:
-        """Those of these nodes that are stuck."""
+        """Return the unexpired notes of these nodes, by node id."""
         now = self._clock()
         return {
             nid: index for nid, (index, end) in self._stuck.items() if now < end and nid in nids
         }
 
     def sources(self, index: int) -> list[str]:
-        """The nodes that could send a snapshot with this entry. Those in doubt come last."""
+        """Return the nodes that could send a snapshot with this entry, the stuck ones last."""
         now = self._clock()
         nids = [nid for nid, (at, end) in self._reports.items() if now < end and at >= index]
         stuck = self.stuck(nids)

@@ -1,13 +1,17 @@
-"""This node's running digest of what its handlers changed, entry by entry.
+"""Adds up the digests of this node's log entries, so that one number stands for its history.
 
-It chooses the entries to digest. For a bounded number of them it keeps the entry's digest, the
-digests of its commands, and the sums so far. It knows nothing of other nodes, never changes data,
-and never raises into a handler.
+Nodes cannot rely on exchanging every digest, since reports get lost. So each keeps a running sum of
+mix(index, digest), modulo 2**64. If entry 117 differs between two nodes, so do all their later
+sums. Snapshots carry the sums along.
 
-A sum adds up mix(index, digest) of each digested entry, modulo 2**64. Two sums that started at
-different indexes can still be compared, because their difference must stay constant. One sum covers
-every 16th entry, and the outcomes of the checked commands in all others (`_keyspace.Outcome`).
-It is kept in both modes. Mode `all` also keeps one over every entry.
+There are two sums, so that nodes in different modes have one in common:
+
+    sampled   the full digest of every 16th entry, and the outcomes of all others
+    all       the full digest of every entry; it is used only in mode `all`
+
+For recent entries, we also keep the sums as they were then, to compare with a node that lags, and
+the digests of single commands, for `culprit`. This module never changes the data, and never raises
+into a handler.
 """
 
 from __future__ import annotations
@@ -60,8 +64,9 @@ class EntryDetails(NamedTuple):
 class Track:
     """The digests of this node's entries. Not thread-safe.
 
-    Indexes that are multiples of `every` are digested, or none if it is 0. Call `begin` and `end`
-    around applying such an entry, and `end` alone after any other entry that has an outcome.
+    An entry is sampled if its index is a multiple of `every`, which is 0 in mode `off`. For such an
+    entry, the applier calls `begin`, runs each command through `digested`, and calls `end`. For any
+    other entry that has an outcome, it calls only `end`. The applier also advances `index`.
     """
 
     def __init__(self, mode: str, store: Store) -> None:
@@ -71,28 +76,30 @@ class Track:
         self.index = 0  # of the last entry that was applied, digested or not
         self._since = self._total = 0  # the sum over every 16th entry and all outcomes
         self._all_since = self._all_total = 0  # and in mode `all` over all of them
+
         self.fresh: list[tuple[int, int]] = []  # (index, digest) not yet told to others
         self.has_peers = True  # somebody may ask for details
         self.has_new_outcomes = False  # the others have not been told the sum that includes them
-        self.needs_guard = bool(self.every)  # the next entries give `Guard.turn` something to do
+        self.needs_guard = bool(self.every)  # the shard must call `Guard.turn`
+
         self._store = store
-        self._known: dict[int, tuple[int | None, int, int]] = {}  # digest, totals
-        self._order: deque[int] = deque()
+        self._known: dict[int, tuple[int | None, int, int]] = {}  # by index: digest and both sums
+        self._order: deque[int] = deque()  # the keys of `_known`, ascending
         # Command names and digests. The digests are in an array: thousands of int objects would be
         # scattered among the data, and would pin its memory after it is deleted.
         self._details: dict[int, tuple[list[str], array[int]]] = {}
         self._details_order: deque[int] = deque()
         self._commands = 0  # in `_details`
-        self._removed = 0
+        self._removed = 0  # `Store.removed` when the current entry began
 
     def begin(self) -> None:
-        """An entry that is digested is about to apply."""
+        """Start collecting changes for a sampled entry, and discard any from before it."""
         self._store.tracker.digest.take()
         self._store.databases.is_digesting = True
         self._removed = self._store.removed
 
     def digested(self, command: BoundCommand) -> DigestedCommand:
-        """The command to run in place of `command` inside this entry."""
+        """Return a cached wrapper that runs `command` and digests its changes."""
         digested = command.digested
         if digested is None:
             store = self._store.databases.at(command.target)
@@ -102,10 +109,12 @@ class Track:
         return digested
 
     def end(self, index: int) -> None:
-        """The entry is applied."""
+        """Add the entry that was just applied to the sums, and remember its digests."""
         outcome, log = self._store.outcome.take()
         if not self.every:
             return
+
+        # The digest of a sampled entry covers all its changes. Any other has only its outcome.
         digest = outcome
         if self._store.databases.is_digesting:
             digest, digested = self._digest_touched(index)
@@ -113,12 +122,15 @@ class Track:
             self._all_total = (self._all_total + mix(index, digest)) & WORD
             self.fresh.append((index, digest))
             self.needs_guard = True
+
+        # This sum must be the same in both modes, so it ignores the extra samples of mode `all`.
         if index % SAMPLE_EVERY == 0:
             self._total = (self._total + mix(index, digest)) & WORD
         elif outcome:
             self._total = (self._total + mix(index, outcome)) & WORD
         if outcome and self.has_peers and not self.has_new_outcomes:
             self.has_new_outcomes = self.needs_guard = True  # one report covers the later ones too
+
         self.count += 1
         order = self._order
         self._known[index] = (digest, self._total, self._all_total)
@@ -129,7 +141,7 @@ class Track:
             self._keep_details(index, log)
 
     def _digest_touched(self, index: int) -> tuple[int, list[object]]:
-        """The digest of the keys that the entry changed, and its commands with their digests."""
+        """Stop collecting. Return the entry's digest, and [name, digest, ...] of its commands."""
         self._store.databases.is_digesting = False
         log = self._store.databases.take_touched()
         digest = mix(index, self._store.removed - self._removed)
@@ -138,6 +150,7 @@ class Track:
         return digest, log
 
     def _keep_details(self, index: int, log: list[Any]) -> None:
+        """Remember an entry's [name, digest, ...], and drop the oldest beyond the limits."""
         order = self._details_order
         self._details[index] = log[::2], array("Q", log[1::2])
         order.append(index)
@@ -202,20 +215,26 @@ class Track:
     # Snapshots
 
     def saved(self) -> tuple[int, ...]:
-        """The sums, for the head of a snapshot."""
+        """Return the sums for a snapshot or a repair entry, as (since, total) once or twice."""
         if not self.every:
             return ()
         return (*self.sampled, *(self.all or ()))
 
     def differs(self, index: int, saved: list[int]) -> bool:
-        """Whether the sums at `index` are known to differ from what another node `saved` there."""
+        """Whether the sums at `index` are known to differ from what another node `saved` there.
+
+        Only sums with the same start are compared.
+        """
         known = self.at(index)
         mine = () if known is None else (known.sampled, known.every)
         pairs = zip(mine, saved[::2], saved[1::2], strict=False)
         return any(own and own.since == since and own.total != total for own, since, total in pairs)
 
     def replace(self, index: int, saved: tuple[int, ...]) -> None:
-        """The data are those of a snapshot of `index` now; unknown sums begin there."""
+        """Start again from a snapshot of entry `index`, with the sums that were `saved` in it.
+
+        A sum that the snapshot lacks starts at `index` with a total of 0.
+        """
         self.index = index
         self._since, self._total = saved[:2] if len(saved) >= 2 else (index, 0)
         self._all_since, self._all_total = saved[2:4] if len(saved) == 4 else (index, 0)
@@ -223,7 +242,9 @@ class Track:
         for kept in (self._known, self._order, self._details, self._details_order):
             kept.clear()
         self._commands = 0
-        self._store.outcome.take()  # an apply stall leaves its entry unfinished
+
+        # If the node stalled in the middle of an entry, discard the digests of that part.
+        self._store.outcome.take()
         self._digest_touched(index)
         if self.every:
             self._known[index] = (None, self._total, self._all_total)
