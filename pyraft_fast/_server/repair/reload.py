@@ -1,10 +1,15 @@
 """Fetches a snapshot for a stalled node (`upgrades.apply_stall`).
 
-If no node has the data, waiting would never end. So the nodes compare their positions, and
-choose the one that got furthest. It goes on with its own data, and the others load those:
+A node that has stalled at entry 50 needs a *source*: a node that has applied entry 50. Usually
+there is one, and we ask consensus to fetch its snapshot.
+
+If there is none, waiting would never end. So stalled nodes send each other `Stuck` notes, and
+choose the one that got furthest among those that can go on. That node keeps its own data, and
+becomes the source for the others. It does so:
 
 - by itself, if a repair declared the data of a node that has since lost them;
-- when an operator says so, if the log has other results than it had when they were acknowledged.
+- with an operator's consent (RAFT.ACCEPT or `--accept-changes`), if the log now has other results
+  than those that were acknowledged.
 """
 
 from __future__ import annotations
@@ -36,7 +41,7 @@ from pyraft_fast.errors import CommandError
 
 POLL_SECONDS: Final = 0.1
 ASK_SECONDS: Final = 2.0  # between requests for a snapshot
-ASKS_PER_SOURCE: Final = 5
+ASKS_PER_SOURCE: Final = 5  # before the next source is tried
 SOURCE_SECONDS: Final = 3.0  # for a node with the data to show up
 HELP_SECONDS: Final = 15.0  # before advice is logged even though no majority is stuck
 KEPT: Final = "no node has the declared data any more, so this node's are kept"
@@ -61,7 +66,7 @@ class Replica(Protocol):
     saving: SnapshotScheduler
 
     def resume_log(self) -> None:
-        """Look at the ring again."""
+        """Continue to take committed entries from consensus."""
 
 
 def nodes(nids: Iterable[str]) -> str:
@@ -81,12 +86,12 @@ class Reload:
         self._availability, self._stall = shard.availability, shard.stall
         self._versions, self._resume_log = shard.versions, shard.resume_log
         self._peers = shard.guard.peers
-        self._error: CannotApply | None = None
+        self._error: CannotApply | None = None  # the stall that the following fields refer to
         self._since = self._ask_at = 0.0
         self._asks = 0
-        self._goes_on = False  # with its own data
+        self._goes_on = False  # this node keeps its own data, and needs no source
         self._voters: list[str] = []  # as consensus knows them; the applied log may be older
-        self._said = ""
+        self._said = ""  # the last message, which polling must not repeat
         self._stuck: set[str] = set()  # the other voters that stood still at the last poll
         self._quiet_until = 0.0  # no advice is logged before then
 
@@ -126,7 +131,11 @@ class Reload:
         self._voters = status.get("voters", [])
 
     def _can_go_on(self, error: CannotApply) -> bool:
-        """Not in the middle of an entry, and not without any code for its command."""
+        """Whether this node could continue the log without a snapshot.
+
+        It can if it has finished the entry, or if it has not begun it and has some version of the
+        handler. An entry that is half applied can be neither finished nor run again.
+        """
         offers = self._versions.mine.offers
         return error.is_applied or (not error.is_begun and error.name in offers)
 
@@ -165,7 +174,10 @@ class Reload:
         return self._loop.time() >= max(self._since + wait_seconds, self._quiet_until)
 
     def allow_snapshot(self) -> None:
-        """A repair depends on a snapshot of this node's data, so no value may prevent that."""
+        """Change the values that no snapshot can hold, because a repair needs one from this node.
+
+        They are replaced with their text or, at older agreement levels, removed.
+        """
         databases = self._host.store.databases
         for store in databases.selectable():
             if self._host.store.level >= rules.KEPT_VALUES:
@@ -179,7 +191,11 @@ class Reload:
             log(text)
 
     def accept(self) -> None:
-        """Run the rest of the log with this program, whatever its results. Raises CommandError."""
+        """Run the rest of the log with this program, whatever its results. This is RAFT.ACCEPT.
+
+        Raises CommandError if the node has not stalled, if it cannot go on, or if another node
+        still has the acknowledged data.
+        """
         error = self._stall.error
         if error is None:
             nothing_to_accept()
@@ -187,6 +203,7 @@ class Reload:
             raise CommandError(f"this node is getting the acknowledged data from {nodes(sources)}")
         if not self._can_go_on(error):
             raise CommandError(f"{error}, so there are no new results to accept. {error.cure}")
+
         self._host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
         self.allow_snapshot()
         self._error, self._goes_on, self._ask_at = error, True, 0.0
@@ -194,7 +211,7 @@ class Reload:
         self._versions.find_foreign()
 
     def second_passed(self) -> None:
-        """An operator's consent ends with the log that it was given for."""
+        """End the effect of `accept` once the node has caught up, so it covers no later change."""
         if self._versions.is_lenient and self._availability.is_current and not self._stall:
             self._versions.is_lenient = False
             self._versions.find_foreign()

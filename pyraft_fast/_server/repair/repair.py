@@ -31,8 +31,8 @@ from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Rel
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.future import Future
 
-UNDECIDED_SECONDS: Final = 0.5  # for the other voters to take sides, before clients are held
-TIE_SECONDS: Final = 3.0  # for the same, before the missing voters are left out
+UNDECIDED_SECONDS: Final = 0.5  # that we wait for a majority, before clients are held
+TIE_SECONDS: Final = 3.0  # that we wait for silent voters, before we say that we are stuck
 LEADER_SECONDS: Final = 0.3  # before the leader declares: time to find the culprit
 FOLLOWER_SECONDS: Final = 1.0  # before another voter does
 AGAIN_SECONDS: Final = 2.0  # before a declaration is repeated
@@ -70,7 +70,7 @@ class Repair:
         self._outvoted_at = self._reminded_at = -float("inf")
 
     def begin(self) -> None:
-        """Take part in repairs from now on. A replay of a node's files never does."""
+        """Act on repair entries from now on. Tools that replay a node's files do not call this."""
         self._repairs.on_entry = self._on_entry
         self._repairs.accept = self.reload.accept
 
@@ -79,7 +79,7 @@ class Repair:
         self.reload.second_passed()
         if self._roles.current.role == "leader" and self._availability.is_current:
             self._resume_after_restarts()
-        if is_under_dev():  # each reload would report a mistake that has been fixed
+        if is_under_dev():  # after each edit, we would warn of a mistake that has been fixed
             return
         if (
             self._availability.is_current
@@ -90,7 +90,11 @@ class Repair:
                 self._tell(info["last_repair"])
 
     def _resume_after_restarts(self) -> None:
-        """Propose to end each suspension of which one whole side has been restarted or removed."""
+        """As leader, propose to end the suspensions whose cause a restart may have removed.
+
+        A suspension records the two *sides* of its difference, such as nodes 1 and 2 against node
+        3. Once all nodes of either side have been restarted or removed, their settings may agree.
+        """
         start_times = self._versions.start_times()
 
         def has_gone(nid: str, started_ms: int) -> bool:
@@ -103,6 +107,7 @@ class Repair:
                 self._link.propose_control([RESUME, name, suspension.encode()])
 
     def _tell(self, text: str) -> None:
+        """Log the warning about a repair, and start the time until the next reminder."""
         self._reminded_at = self._loop.time()
         self._host.log_error(
             f"data were repaired: {text}. {LOSS}. {CURE}. Check the data, and send RAFT.REPAIR "
@@ -116,14 +121,18 @@ class Repair:
         return self._settings.on_divergence == "repair"
 
     def differs(self) -> None:
-        """Another node differs. If no majority can agree with this one, act before any answer."""
+        """React to the news that some node differs, and start polling with `_check`.
+
+        If this node is outvoted, it stops serving right here, before the turn sends any reply.
+        """
         guard, others = self._guard, self._judge.verdict()
         if others and self._is_possible:
             guard.hold(is_wrong=True)
         elif others:
-            guard.tick()  # the others cannot judge themselves without this node's last report
+            guard.tick()  # the others need our last report to find out where they stand
             describe = partial(guard.search.describe, [*self._judge.differing().values()])
             guard.halt(f"data differ from those of {nodes(others)}", describe)
+
         if not self._will_check:
             self._will_check = True
             self._loop.call_soon(self._check)
@@ -158,7 +167,12 @@ class Repair:
             self._declare(is_majority=self._undecided_at is None)
 
     def _is_deadlocked(self, waited: float) -> bool:
-        """Hold clients and say that this node is stuck, each in its time. Is a majority stuck?"""
+        """Act on `waited` seconds without a majority. Return whether most voters are stuck too.
+
+        Suppose nodes 1 and 2 differ, and node 3 is down. After UNDECIDED_SECONDS both hold their
+        clients. After TIE_SECONDS they give up on node 3, and tell each other that they are stuck.
+        A node that is already outvoted has nobody to wait for, and says so at once.
+        """
         guard, judge = self._guard, self._judge
         if waited >= UNDECIDED_SECONDS and not guard.is_undecided:
             self._host.log_error(
@@ -166,6 +180,7 @@ class Repair:
                 "running to tell which are right; no clients are served until that is decided"
             )
             guard.hold(is_wrong=False)
+
         if waited < TIE_SECONDS and not judge.verdict():
             return False
         self._link.send_note("", Stuck().encode())
@@ -249,35 +264,48 @@ class Repair:
     # Applying
 
     def _on_entry(self, declaration: Declaration) -> None:
+        """Put off our reaction until the applier has finished the declaration's entry."""
         self._stall.after_entry = partial(self._applied, declaration)
 
     def _applied(self, declaration: Declaration) -> None:
-        """The entry is applied. Raises CannotApply if this node has other data."""
+        """Act on a declaration. Raises Overruled, which stalls the node, if it has other data."""
         guard, index = self._guard, self._guard.track.index
         is_wrong = declaration.nid in self._judge.differing()
         is_wrong = is_wrong or guard.track.differs(declaration.at, declaration.sums)
+
         guard.forget()
         self._undecided_at = self._due_at = None
         self._tell(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
         if declaration.is_majority and self._versions.is_current:
-            # For next time. Every node asks, because the declaring one may die first.
+            # Ask for the agreement level at which a culprit that differs again is suspended. Every
+            # node asks, because the declaring one may die first.
             self._versions.want(rules.RECURRING_DIFFERENCES)
+
         if is_wrong and not self._versions.has_others:  # the declaring node was removed meanwhile
             self._host.log_error(KEPT)
             is_wrong = False
+        # Data that no majority had are served only when enough nodes have loaded them.
         if guard.track.every and (is_wrong or not declaration.is_majority):
             guard.hold(is_wrong)
-        if not is_wrong:  # no replay may run the culprit again, and the others need a snapshot
+
+        # Our data count, so write a snapshot. The overruled nodes need one, and without it our own
+        # next start would run the culprit again, perhaps with another result.
+        if not is_wrong:
             if not declaration.is_majority:
                 self.reload.allow_snapshot()
             self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)
             return
+
+        # We are overruled. If no handler or script is to blame, the fault may lie in this node,
+        # and another repair would not cure it. So the second time within RECURS_MS stops it.
         now = self._loop.time()
-        if declaration.is_majority and not declaration.culprit:  # so the fault may be this node's
+        if declaration.is_majority and not declaration.culprit:
             if now - self._outvoted_at < RECURS_MS / 1000:
                 guard.halt("data differ from the majority's again", lambda: declaration.text)
             self._outvoted_at = now
+
+        # Clients may have seen our results, so keep a copy for the operator to inspect.
         path = NodeFile.DISCARDED.path(self._settings.folder, self._host.nid)
         self.reload.allow_snapshot()
         self._saving.write_aside(path)
