@@ -1,1 +1,34 @@
-"""How nodes that run different releases agree on what commands mean."""
+"""Makes a log entry mean the same on nodes that run different code.
+
+During a rolling upgrade, and after a restart, old and new code apply the same log. If each node
+simply ran its own version of the handler `price`, their data would differ. So the log records what
+its commands mean. We call that the *agreement* (`_commands.state.agreement`). It has two parts:
+
+- A *level* for the built-in commands. Level N came with release 0.N. A command whose effect has
+  changed compares `store.level` with its row in `_commands.state.rules`. New clusters start at the
+  highest level. An existing cluster moves up when all members know the level and a feature needs
+  it, or on RAFT.UPGRADE. Until then, nodes can be downgraded. Levels below `LEVEL_MIN` are only
+  replayed, by the code in `_legacy`.
+- A version for each write handler of the user's program (`Meaning`). Either the program
+  *states* it with `@version(2)`, or *fingerprints*, which are checksums of the handler's source,
+  identify it. The writes of machines need none: one node runs them, and the log holds the results.
+
+How an agreement comes about
+----------------------------
+1. Each node lists the versions that it can run, which are its *offers* (`programs.py`).
+2. It announces them every second in a *note*, a message that bypasses the log and may be lost. The
+   others remember the newest one (`peers.py`).
+3. The leader picks a version of each handler that all running nodes offer (`agreement.py`), and
+   proposes the result. A handler that has no such version is refused.
+4. From that entry on, all nodes run the agreed version.
+
+`versions.py` drives these steps. `rollout.py` does a related job for machines: it finds the node
+whose classes should run a write.
+
+A node that was down, or has been restarted with another program, may lack an agreed version. That
+handler is then *foreign* to it. The node must neither skip such an entry nor silently run other
+code, so it waits in front of it (`apply_stall.py`). To make this rare, a clean shutdown writes a
+snapshot if the log since the last one needs the program's code.
+
+Everything here runs in the serving loop's thread, except for `Versions.changed`.
+"""

@@ -6,6 +6,17 @@ command is usable if all nodes share a version. The leader proposes the result a
 
 A node that stays silent is left out, so it cannot hold up the others. If it returns with a program
 that cannot run the new entries, it fetches a snapshot.
+
+For example, with the versions that three nodes offer for one handler:
+
+    node 1   node 2   node 3    the agreement holds
+    2, 1     1        1         version 1
+    2, 1     2, 1     2         version 2
+    2        1        1         ("1",): it is refused because of node 1 (a `Lacking`)
+
+A handler without a stated version has up to four fingerprints, each more exact than the one before:
+`code`, `reach` (from level 4 on), `source` (level 9) and `named_source` (level 10). Two versions
+are compared by the newest that both have. A version's `layout` says which arguments are keys.
 """
 
 from __future__ import annotations
@@ -110,6 +121,9 @@ def decode(note: bytes) -> Program | None:
     if not isinstance(fields, list) or fields[:2] != [PROGRAM_NOTE, NOTE_VERSION]:
         return None
     body = convert(fields[2:], _Body, "a note about a program")
+
+    # These lists have one value for each offered version, in order; see `encode`. An older release
+    # sends none, and 0 stands for an unknown fingerprint.
     reaches, sources, named = iter(body.reaches), iter(body.sources), iter(body.named_sources)
     layouts = (layout or () for layout in body.layouts)
     offers = {
@@ -137,35 +151,38 @@ def decode(note: bytes) -> Program | None:
 
 
 def without_names(offers: Offers) -> dict[str, tuple[Meaning, ...]]:
-    """The offers as release 0.9 would make them."""
+    """Drop `named_source` from the offers, which levels below 10 do not have."""
     return {name: tuple(map(Meaning.without_names, offer)) for name, offer in offers.items()}
 
 
 def without_sources(offers: Offers) -> dict[str, tuple[Meaning, ...]]:
-    """The offers as release 0.8 would make them."""
+    """Drop `source` and `named_source` from the offers, which levels below 9 do not have."""
     return {name: tuple(map(Meaning.without_source, offer)) for name, offer in offers.items()}
 
 
 def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:
-    """Whether a node that offers this can run that version."""
+    """Whether one of the versions in a node's `offer` matches `wanted`."""
     return any(meaning.is_same(wanted) for meaning in offer)
 
 
 def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | Lacking:
-    """The newest version of one command that all nodes can run, or the nodes that are in the way.
+    """Return the newest version of a command that all nodes can run, or the nodes in the way.
 
-    `offers` is by node; if versions have the same number, node `first` breaks the tie.
-
-    A stated version matches any code with its number. It must not make two handlers that differ
-    look alike, so where a handler without one has that number, its fingerprint decides.
+    `offers` is by node id. Among versions with the same number, that of node `first` is preferred.
     """
     order = sorted(offers, key=lambda nid: (nid != first, nid))
     known = [meaning for nid in order for meaning in offers[nid]]
+
+    # A stated version matches any code with its number. Suppose node 1 states version 1, and nodes
+    # 2 and 3 have two different handlers that state none, and so count as version 1. Both would
+    # match node 1's offer. So in that case only the fingerprints are candidates.
     unstated = {meaning.version for meaning in known if not meaning.stated}
     known = [meaning for meaning in known if not (meaning.stated and meaning.version in unstated)]
+
     for candidate in sorted(known, key=lambda meaning: -meaning.version):
         if all(can(offer, candidate) for offer in offers.values()):
             return candidate
+
     # No version suits all nodes. Name those that lack the most widespread one.
     most = max(known, key=lambda one: sum(can(offer, one) for offer in offers.values()))
     return tuple(sorted(nid for nid, offer in offers.items() if not can(offer, most)))
@@ -177,6 +194,8 @@ def next_agreement(
     """The agreement at `level` for the active nodes' programs, or None if that is `current`.
 
     It leaves out the writes of machines, because only one node runs them.
+
+    `silent` are the members whose first announcement is still awaited, and `me` is this node.
     """
     machines = {name for program in programs.values() for name in program.machines}
 
@@ -188,6 +207,7 @@ def next_agreement(
         offers = {nid: without_sources(offered) for nid, offered in offers.items()}
     elif level < NAMED_SOURCES:
         offers = {nid: without_names(offered) for nid, offered in offers.items()}
+
     commands = agree(handlers(current.commands), offers, silent, me)
     for name, meaning in commands.items():
         if isinstance(meaning, Meaning):
@@ -198,7 +218,10 @@ def next_agreement(
 
 
 def _next_layout(name: str, meaning: Meaning, programs: Mapping[str, Offers]) -> KeyLayout:
-    """A version that has a layout keeps it until all active nodes state the same new one."""
+    """Choose the key layout for an agreed version.
+
+    A version that has a layout keeps it until all active nodes state the same new one.
+    """
     layouts = set()
     for program in programs.values():
         matching = [offered for offered in program.get(name, ()) if offered.is_same(meaning)]
@@ -210,19 +233,26 @@ def _next_layout(name: str, meaning: Meaning, programs: Mapping[str, Offers]) ->
 
 
 def _is_settled(meaning: Meaning, best: Meaning, offers: Mapping[str, tuple[Meaning, ...]]) -> bool:
-    """Whether the agreed version is the best one, and all its fingerprints are up to date."""
+    """Whether the agreed version can stay as it is, rather than be replaced with `best`.
+
+    Even the same version is replaced if `best` has a kind of fingerprint that it lacks, as happens
+    after the level has risen.
+    """
     if not best.is_same(meaning) or (best.reach and not meaning.reach):
         return False
     if not best.source or meaning.stated:
         return True
     if best.named_source and not meaning.named_source:
         return False
-    # Replays fall back on `reach`, which a new Python can change.
+
+    # A new Python can change `reach` while `source` stays the same. A replay falls back on `reach`
+    # (`Versions.may_be_unchanged`), so we renew it when no node has the agreed one any more.
     is_reach_current = any(can(offer, meaning.without_source()) for offer in offers.values())
     return bool(meaning.source) and is_reach_current
 
 
 def _is_from_level_8(meaning: Meaning) -> bool:
+    """Whether a version is identified by `reach`, because it was agreed before level 9."""
     return bool(meaning.reach) and not (meaning.source or meaning.stated)
 
 

@@ -9,8 +9,10 @@ acknowledged data. So the node stands still at entry 49:
    all were killed and restarted with another program, an operator decides (`repair.reload`).
 3. A single node exits, and says which handler is missing and what to do.
 
-A handler may count as changed only because of source that it does not name. That edit may be
-unrelated, so if no node has the data, the new code runs the log for as long as the outcomes match.
+A handler's fingerprint also covers source that merely might affect it, such as every statement that
+changes a dict which it reads. An edit there may be harmless. So if nothing else differs and no node
+has the data, the new code gets a *trial*: it runs the log for as long as each entry has the
+*outcome* (the digest of its changes) that was recorded when it first ran.
 
 Steps 2 and 3 also apply if an entry has another outcome in a replay (`digests.outcomes`), and
 step 2 if a repair replaces this node's data (`repair`).
@@ -39,16 +41,23 @@ ALONE_SECONDS: Final = 5.0  # before a node without others gives up
 ACCEPT: Final = (
     "Or accept the new results in place of the acknowledged ones: start with --accept-changes"
 )
-UNSTATED: Final = Meaning(1, 0, False)
+UNSTATED: Final = Meaning(1, 0, False)  # for `lacking`, if the version is not known
 
 
 def dev_advice(can_go_on: bool) -> str:
-    """The way out under `pyraft-fast dev`. The earlier program is none, since it may hang again."""
+    """Return the advice for a stall under `pyraft-fast dev`.
+
+    If the edited program can go on, we do not suggest the earlier one, which may hang again.
+    """
     return ACCEPT_ADVICE if can_go_on else PUT_BACK_ADVICE
 
 
 def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meaning]) -> None:
-    """Raise CannotApply if an entry has one of the commands that only other nodes can run."""
+    """Raise CannotApply if an entry has one of the commands that only other nodes can run.
+
+    This looks inside transactions and wrapped commands too. It runs before the entry is applied,
+    since a node that stops halfway can go on only from a snapshot.
+    """
     for target, words in _entry.decode_record(record):
         if (target, words[0]) == (SYSTEM_TARGET, EXEC):
             # Outside database 0, a write has its target before its name.
@@ -64,7 +73,11 @@ def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meani
 
 
 class ApplyStall:
-    """Handles a `CannotApply` until the log can continue. Loop thread only."""
+    """Handles a `CannotApply` until the log can continue. Loop thread only.
+
+    The object is true while the node is stalled. It calls `on_known` when the entry can run after
+    all, and calls `find_data` at each poll while it needs a snapshot from another node.
+    """
 
     def __init__(
         self,
@@ -77,13 +90,15 @@ class ApplyStall:
         self._loop = loop
         self._state = state
         self._versions = versions
-        self._on_known = on_known  # the program has the command now
-        self._find_data = find_data  # on other nodes
+        self._on_known = on_known
+        self._find_data = find_data
         self.error: CannotApply | None = None
         self._since = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.is_fetching = False  # records are skipped until a snapshot comes
-        self.after_entry: Callable[[], None] | None = None  # it may raise CannotApply
+        # Code that finds a problem during an entry sets this. It is called when the entry is
+        # complete, and may raise CannotApply.
+        self.after_entry: Callable[[], None] | None = None
         # Whether an earlier run of this node may have applied the entry with this index.
         self.may_have_run: Callable[[int], bool] = lambda index: True
 
@@ -112,16 +127,18 @@ class ApplyStall:
             self._timer.cancel()
 
     def may_take_new_code(self, error: CannotApply) -> bool:
-        """Under `pyraft-fast dev`, an edited handler may run an entry that has never run.
+        """Whether an edited handler may run this entry, because the entry has never run here.
 
-        An example is the call that hung before its handler was mended. No answer depends on that
-        entry or a later one, provided that all voters say so.
+        This applies only under `pyraft-fast dev`. An example is a call that hung, and whose handler
+        has been mended since. If all voters say so, no client has had a reply from this entry or a
+        later one, so no acknowledged result can change.
         """
         if error.is_begun or not is_under_dev():
             return False
         return error.name in self._versions.mine.offers and not self.may_have_run(error.index)
 
     def _is_trial_due(self, error: CannotApply, waited_seconds: float) -> bool:
+        """Whether the edit may be harmless, and no other node has offered the data in time."""
         if error.is_begun or self.is_fetching or not self._versions.may_be_unchanged(error.name):
             return False
         return waited_seconds > TRIAL_SECONDS or not self._versions.has_others

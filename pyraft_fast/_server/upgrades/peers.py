@@ -1,4 +1,11 @@
-"""The programs, clocks and memory use that the other members have announced."""
+"""Remembers the programs, clocks and memory use that the other members have announced.
+
+Each member announces itself every second. How long that stays valid depends on the question:
+
+- Its level never expires. A node that is down must still be able to read the log when it returns.
+- Its handlers count for SILENT_SECONDS, so that a dead node cannot hold up a deployment.
+- Its clock and memory use count for REPORT_SECONDS.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +17,9 @@ from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.upgrades.agreement import Program
 
 SILENT_SECONDS: Final = 10.0  # before a silent node is left out of agreements
-JOINING_SECONDS: Final = 0.5
+JOINING_SECONDS: Final = 0.5  # in which a new member is expected to announce itself
 REPORT_SECONDS: Final = 3.0  # for which a reported clock or memory use is valid
-UNREPORTED: Final = Program(0, {})
+UNREPORTED: Final = Program(0, {})  # real levels start at 1, so `below(1)` finds these members
 
 
 class PeerPrograms:
@@ -20,10 +27,11 @@ class PeerPrograms:
 
     def __init__(self, time: Callable[[], float]) -> None:
         self._time = time
-        self.members: dict[str, float] = {}  # and when we learned of them
-        self._received: dict[str, tuple[Program, float]] = {}
+        self.members: dict[str, float] = {}  # by node id: when we learned of the member
+        self._received: dict[str, tuple[Program, float]] = {}  # with the time of arrival
 
     def set_members(self, nids: Iterable[str]) -> None:
+        """Set the other members, and forget the announcements of those that have left."""
         self.members = {nid: self.members.get(nid, self._time()) for nid in nids}
         self._received = {nid: self._received[nid] for nid in self.members if nid in self._received}
 
@@ -31,6 +39,7 @@ class PeerPrograms:
         self._received[nid] = program, self._time()
 
     def program_of(self, nid: str) -> Program:
+        """Return a member's last announcement, however old, or UNREPORTED."""
         return self._received.get(nid, (UNREPORTED, 0.0))[0]
 
     def below(self, level: int) -> list[str]:
@@ -42,7 +51,10 @@ class PeerPrograms:
         return any(self._time() < self.members[nid] + JOINING_SECONDS for nid in self.below(1))
 
     def active(self, level: int) -> tuple[dict[str, Program], Lacking]:
-        """The programs of the running members that know `level`, and the members still awaited."""
+        """Return the programs of the running members that know `level`, and the awaited members.
+
+        A member that has never announced itself is awaited for SILENT_SECONDS after we learn of it.
+        """
         since = self._time() - SILENT_SECONDS
         awaited = [nid for nid, at in self.members.items() if at > since]
         programs = {
@@ -58,10 +70,13 @@ class PeerPrograms:
         return {nid: report for nid, report in self._received.items() if report[1] > since}
 
     def shifts(self, since: float) -> dict[str, int]:
-        """Recent clock shifts that were reported after a time; see `clocks`."""
+        """Return how far each member's wall clock is ahead of the log's clock, in milliseconds.
+
+        Only recent announcements that arrived after `since` count.
+        """
         shifts = {nid: one.shift_ms for nid, (one, at) in self.recent().items() if at > since}
         return {nid: shift_ms for nid, shift_ms in shifts.items() if shift_ms is not None}
 
     def fills(self) -> dict[str, tuple[MemoryStatus, float]]:
-        """Recent memory reports, with their times; see `memory`."""
+        """Return how full each member's memory has recently been, and when it said so."""
         return {nid: (program.memory, at) for nid, (program, at) in self.recent().items()}

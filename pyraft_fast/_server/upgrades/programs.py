@@ -1,6 +1,12 @@
-"""The write commands of this process's program, with all their versions.
+"""Lists the versions of write handlers that this process can run, and finds their functions.
 
-A handler that is replaced at run time is kept, because the log may still need it.
+The agreement may name another version of a handler than the newest, so a node offers all it has:
+
+- the function in the handler table, which it prefers;
+- the earlier versions that this function declares with `@version`;
+- functions that were replaced at run time, because the log may still need them.
+
+If an entry needs a version that is not among them, applying it raises `CannotApply`.
 """
 
 from __future__ import annotations
@@ -36,6 +42,8 @@ class CannotApply(RaftException):
 
     `name` is the command that it lacks, if any. With `is_begun`, part of the entry is already
     applied, so only a snapshot can help. With `is_applied` too, all of it is.
+
+    `cure` is the advice for the operator.
     """
 
     def __init__(
@@ -68,10 +76,12 @@ def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> 
 
 
 def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
-    """One version of a command, with the fingerprints of its handler."""
+    """Describe a version of a handler by its two older fingerprints, `code` and `reach`."""
     codes = declared(function).codes
     code, reach = (fingerprint(function), reach_of(function)) if codes is None else codes()
-    if reach and declared(function).in_callers_database:  # fingerprints leave decorators out
+    # This option changes where the handler writes, but it comes from a decorator, which the
+    # fingerprints leave out. So we add 1 to them, within 32 bits and avoiding 0 (unknown).
+    if reach and declared(function).in_callers_database:
         code, reach = code % (2**32 - 1) + 1, reach % (2**32 - 1) + 1
     return Meaning(version, code, is_stated, reach)
 
@@ -79,6 +89,11 @@ def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
 def _offer_of(
     spec: CommandSpec, function: Function, version: int, is_stated: bool
 ) -> tuple[Meaning, Definitions]:
+    """Describe a version in full, with all its fingerprints and the positions of its keys.
+
+    Also return the checksum of each definition that it depends on, so that `pyraft-fast versions`
+    can say what was edited. Machines and stated versions are not compared by source, and have none.
+    """
     meaning = meaning_of(function, version, is_stated)
     definitions: Definitions = {}
     if not (spec.machine or is_stated):
@@ -93,13 +108,18 @@ def _offer_of(
                 spec.name,
                 ", and ".join(source.guesses[:GUESSES_SHOWN]),
             )
+
+    # An earlier version may have its keys in other arguments than the current one.
     if function is not spec.function:
         spec = spec_for(spec.name, function, WRITE, spec.least, spec.most)
     return meaning._replace(layout=layout_of(spec)), definitions
 
 
 def _declarations(function: Function) -> list[object]:
-    """A handler's options from our decorators, which do not count as its source."""
+    """Return the options and typed parameters that our decorators have given a handler.
+
+    They affect what it does, but our decorators are left out of its source, so they count apart.
+    """
     spec = declared(function)
     found: list[object] = [bool(spec.in_callers_database)]
     if spec.adapts is not None:
@@ -108,7 +128,10 @@ def _declarations(function: Function) -> list[object]:
 
 
 class Functions:
-    """The functions of the program's write commands, by key (`agreement.key_of`) and meaning."""
+    """All versions of the program's write handlers.
+
+    A command's *key* is its name, with a prefix such as `1:` if an additional worker has it.
+    """
 
     def __init__(self, worker_map: Mapping[int, Any]) -> None:
         self._worker_map = worker_map
@@ -129,10 +152,12 @@ class Functions:
         return offers
 
     def _take(self, key: str, spec: CommandSpec) -> tuple[Meaning, ...]:
+        """Record a command's current function, and return all its versions, preferred first."""
         function = spec.function
         known = self._known.setdefault(key, [])
         if known and known[0][1] is function:
             return tuple(meaning for meaning, _ in known)
+
         stated = declared(function).stated
         if stated is None:
             meaning, self.definitions[key] = _offer_of(spec, function, 1, False)
@@ -144,6 +169,7 @@ class Functions:
                 (_offer_of(spec, functions[number], number, True)[0], functions[number])
                 for number in sorted(functions, reverse=True)
             ]
+
         before = [pair for pair in known if pair[0] not in dict(now)]
         known[:] = [*now, *before[:REPLACED_MAX]]
         return tuple(meaning for meaning, _ in known)

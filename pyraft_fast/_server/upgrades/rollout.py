@@ -1,7 +1,13 @@
 """Finds the node that should run a batch while the members have different classes for a machine.
 
-Such members send each other an outline of their classes every second, and at once after a change.
-`machines._versions.outlines` compares those. A cluster with one release sends none.
+Normally the leader runs all writes of machines. Suppose a new release of the program adds the field
+`paid` to `Order`, and the leader still has the old class. It cannot know whether a write should
+keep `paid` or reset it. So the leader's write pipeline hands that batch to a node that has the new
+class, and asks this module which one.
+
+To find out, members whose classes differ send each other an *outline*, which lists their fields and
+writes. They do so every second, and at once after a change. `PeerReleases` compares the outlines
+(`machines._versions.outlines`). A cluster with one release sends none.
 """
 
 from __future__ import annotations
@@ -18,7 +24,7 @@ from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.upgrades.peers import PeerPrograms
 
 KIND: Final = "outline"
-PREFIX: Final = packb([KIND, 0, 0])[:-1]
+PREFIX: Final = packb([KIND, 0, 0])[:-1]  # the bytes of a note before its third field
 SHUNNED_SECONDS: Final = 3.0  # for which a node gets no batch after it has left one undone
 
 
@@ -47,7 +53,11 @@ class Rollout:
     # Notes
 
     def share(self, machines: NodeOffers, is_current: bool, again: bool = False) -> None:
-        """Send the outline to the members with other classes: if it is news, or with `again`."""
+        """Send our outline to the members whose classes differ from `machines`, which are ours.
+
+        `is_current` tells them whether this node has caught up, and so could run a batch. A member
+        that has been sent the same note before gets it only with `again`.
+        """
         differing = []
         for nid in self._peers.members:
             program = self._peers.program_of(nid)
@@ -57,6 +67,7 @@ class Rollout:
             self.forget(nid)
         if not (differing and machines):
             return
+
         note = packb([KIND, 0, [is_current, self._releases.own()]])
         if len(note) > DIGESTS_BYTES_MAX:
             self._warn(
@@ -86,7 +97,8 @@ class Rollout:
         if not self.others:
             self._delegated.clear()
 
-    # For the stage. `names` has the command of each call in a batch, and `code` is the batch's.
+    # For the leader's write pipeline. `names` has the command of each call in a batch, and `code`
+    # is a checksum of their signatures on the sending node, which shows that node's release.
 
     def is_newer_here(self, names: Sequence[str], code: int) -> bool:
         """Whether this node should run a batch that comes from another release."""
@@ -98,18 +110,20 @@ class Rollout:
         return self._releases.newer_node(names, code, running)
 
     def note_unknown(self, name: str) -> None:
-        """A call has met unknown fields, so its command's later calls go to a newer node untried.
+        """Record that a call has read an item with fields that this node's class lacks.
 
-        Otherwise a raffle that fetches only its winner's record would have to be won twice.
+        Later calls of that command go straight to a newer node, without a first run here. Running
+        them twice would bias random choices. If a raffle is run again whenever its winner has a
+        newer record, such a player has to win twice.
         """
         self._delegated.add(unpinned(name.lower()))
 
     def has_met_unknown(self, names: Sequence[str]) -> bool:
-        """Whether any of these commands has done so during this rollout."""
+        """Whether `note_unknown` has recorded any of these commands during this rollout."""
         return any(unpinned(name.lower()) in self._delegated for name in names)
 
     def shun(self, nid: str) -> None:
-        """A node has not computed its batch. It gets no more until it has shown that it runs."""
+        """Stop using a node that left a batch undone, until it reports after SHUNNED_SECONDS."""
         if nid in self.others:
             self.others[nid] = False
             self._shunned_until[nid] = self._time() + SHUNNED_SECONDS

@@ -1,16 +1,24 @@
 """Agrees with the other nodes on usable commands, and picks the code for each log entry.
 
-Each node announces its program (`agreement.Program`) every second and after each change. The leader
-proposes the resulting agreement (`_commands.state.agreement`). A command that some nodes lack is
-refused before it reaches the log.
+`Versions` connects the rest of this package to the shard. It has three jobs:
 
-`foreign` lists agreed commands that this program cannot run. `apply_stall` handles entries that
-contain one.
+1. It announces this node's program and receives the others' (`refresh`, `announce`, `receive`).
+2. It proposes the next agreement, normally as the leader (`consider`).
+3. It chooses the function for a command. `dispatch` refuses a new write that some nodes cannot run,
+   before it reaches the log. `logged` picks the agreed version for a committed one.
 
-The writes of machines need no agreement, because only one node runs them.
+A node normally stalls at a foreign handler (`apply_stall`). It runs the log with other code than
+the agreed version in only three cases:
 
-Levels below `LEVEL_MIN` are only replayed. Writes wait until the cluster has risen to it; see
-`why_too_old`.
+    may_accept      an operator has accepted that the results may change
+    begin_trial     the edit may be harmless, and no other node has the data
+    set_comparing   the node replays its log under `pyraft-fast dev`
+
+In the last two, it still stalls if an entry's *outcome*, the digest of its changes, differs from
+that of the first run (`digests.outcomes`).
+
+Levels below `LEVEL_MIN` are only replayed. Writes wait until the cluster has risen to it, and
+`why_too_old` says what holds that up.
 """
 
 from __future__ import annotations
@@ -89,7 +97,7 @@ logger = get_logger(__name__)
 
 AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
 NAMES_SHOWN: Final = 10
-NOTE_SPARE_BYTES: Final = 4096  # for all in a node's note but its commands
+NOTE_SPARE_BYTES: Final = 4096  # kept free in an announcement for its other fields
 PROCESSOR: Final = os.uname().machine.replace("arm64", "aarch64")  # macOS has another name for it
 
 
@@ -97,14 +105,14 @@ PROCESSOR: Final = os.uname().machine.replace("arm64", "aarch64")  # macOS has a
 class VersionOwner:
     """Callbacks into the other parts of a shard."""
 
-    write_ahead: Callable[[list[Any]], None]
-    send_note: Callable[[str, bytes], None]
-    update_loading: Callable[[], None]
-    update_serving: Callable[[], None]
+    write_ahead: Callable[[list[Any]], None]  # proposes a system command ahead of waiting writes
+    send_note: Callable[[str, bytes], None]  # to one node, or to all others for ""
+    update_loading: Callable[[], None]  # decides again whether clients get LOADING
+    update_serving: Callable[[], None]  # decides again whether writes may be proposed
     agreement_changed: Callable[[], None]
     peer_memory_changed: Callable[[], object]
-    is_loading: Callable[[], bool]  # a snapshot
-    save_copy: Callable[[Future, str], bool]  # `MigrationHost.save`
+    is_loading: Callable[[], bool]  # whether a snapshot is being loaded
+    save_copy: Callable[[Future, str], bool]  # writes a snapshot for a migration
     describe: Callable[[Program], Program]  # adds clock, memory and the time of the start
     new_seed: Callable[[], bytes] = OS.new_seed
 
@@ -138,13 +146,16 @@ def _fits_into_note(offers: Offers) -> bool:
 
 
 def do_agree(node: Context, words: Words) -> bool:
-    """Apply `AGREE index agreement [seed]`, if the current agreement is that of entry `index`."""
+    """Apply `AGREE index agreement [seed]`, and return whether it took effect.
+
+    This is a compare-and-set: it replaces only the agreement that entry `index` established.
+    """
     store = node.store
     if store.agreement.index != words[1]:
         return False  # it was made without knowing the newest one
     agreement = read_agreement(words[2])
     if store.level < LEVEL_MIN <= agreement.level and is_converting(store):
-        return False  # the two levels convert items in different ways
+        return False  # a running migration would convert its remaining items in another way
     if len(words) > 3:
         store.databases.seed = words[3]
     store.agree(agreement._replace(index=store.version))
@@ -154,7 +165,7 @@ def do_agree(node: Context, words: Words) -> bool:
 class Versions:
     """One node's side of the agreement. Loop thread only, except for `changed`.
 
-    A command of the program is *agreed* (it has a `Meaning`), *refused* (some nodes lack it) or,
+    A command of the program is *agreed* (it has a version), *refused* (some nodes lack it) or,
     on one node, *foreign* (it is agreed, but this program cannot run it).
 
     - Only an entry changes the agreement, and only if it names the agreement that it replaces.
@@ -178,12 +189,15 @@ class Versions:
         self._functions = Functions(host.worker_map)
         self.mine = Program(LEVEL, {})
         self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
-        self.accepts_changes = False  # run the log through changed code, whatever it does
-        self.is_lenient = False  # the same in a cluster, until this node has caught up
+
+        # The ways in which the log may run with other code than the agreed version.
+        self.accepts_changes = False  # `--accept-changes`; by itself, only for a single node
+        self.is_lenient = False  # changes are accepted until this node has caught up
         self._is_comparing = False  # see `set_comparing`
-        self.accepted: dict[str, Meaning] = {}  # commands that were accepted with changed code
+        self.accepted: dict[str, Meaning] = {}  # agreed versions that newer code stands in for
         self.surely_edited: set[str] = set()  # those of them that differ in code that they name
-        self.on_trial: dict[str, Meaning] = {}  # see `begin_trial`
+        self.on_trial: dict[str, Meaning] = {}  # agreed versions whose edits are on trial
+
         self._leads = False
         self.databases = COUNT_FIRST  # how many this node's settings ask for
         self._is_young = False  # the cluster was founded after this node started
@@ -191,10 +205,11 @@ class Versions:
         self.peers = PeerPrograms(loop.time)
         self.is_current = False  # the node has caught up with the log
         self._is_stale = True  # a table changed since `refresh`
-        self._proposed = (-1, 0.0)  # the agreement that it builds on, and when to retry
-        self._asked_level = LEVEL_MIN
+        self._proposed = (-1, 0.0)  # the index that our last proposal replaces, and when to retry
+        self._asked_level = LEVEL_MIN  # the highest level that this node has needed
         self._warned: set[str] = set()
         self.folder = folder
+
         machines = getattr(host, "machines", None)
         self.machines: MachineVersions = (
             MachineVersions() if machines is None else machines.versions
@@ -216,21 +231,26 @@ class Versions:
         return self.is_lenient or (self.accepts_changes and not self.peers.members)
 
     def set_comparing(self, is_comparing: bool) -> None:
-        """Let edited handlers run the log, for as long as another outcome would stall the node."""
+        """Allow or forbid edited handlers in a replay. Allow them only while it is checked."""
         if is_comparing != self._is_comparing:
             self._is_comparing = is_comparing
             self.find_foreign()
 
     def may_be_unchanged(self, key: str) -> bool:
-        """Whether a foreign handler differs only in source that it does not name."""
+        """Whether a foreign handler may still do the same as the agreed version.
+
+        That is so if its own code, and all that it refers to by name, is unchanged (`reach`). The
+        edit then lies in source that only the wider fingerprint `source` covers.
+        """
         meaning = self.foreign.get(key)
         return meaning is not None and self._find_similar(key, meaning) is not None
 
     def _find_similar(self, key: str, meaning: Meaning) -> Function | None:
+        """Find a function that matches a version if the fingerprint `source` is ignored."""
         return self._functions.find(key, meaning.without_source()) if meaning.source else None
 
     def begin_trial(self) -> None:
-        """Let such handlers run the log. The node stalls if an entry then has another outcome."""
+        """Let the handlers that `may_be_unchanged` run the log, while their outcomes match."""
         for key in filter(self.may_be_unchanged, self.foreign):
             self.on_trial[key] = self.foreign[key]
             self._warn(
@@ -240,7 +260,7 @@ class Versions:
         self.find_foreign()
 
     def begin(self, cluster: int) -> None:
-        """Consensus has opened the files of this cluster."""
+        """Start when consensus has opened its files. The subclass in `_legacy` needs `cluster`."""
         self.find_foreign()
 
     # This program
@@ -256,6 +276,8 @@ class Versions:
         if not self._is_stale:
             return
         self._is_stale = False
+
+        # The announcement must fit into one note. If it does not, drop the newest fingerprints.
         offers = self._functions.scan()
         if not _fits_into_note(offers):
             offers = without_names(offers)
@@ -263,6 +285,7 @@ class Versions:
         if not _fits_into_note(offers):
             offers = without_sources(offers)
             self._warn("this program has so many handlers that only the code they name is compared")
+
         if offers != self.mine.offers:
             self.mine = Program(LEVEL, offers, machines=self._examine_machines())
             if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
@@ -299,6 +322,7 @@ class Versions:
         self._warn_conflicts()
         for warning in self.machines.warnings():
             self._warn(warning)
+
         before = bool(self.foreign)
         self.foreign.clear()  # in place, because the applier holds a reference
         for key, meaning in self._in_force().items():
@@ -324,7 +348,11 @@ class Versions:
         return offer is None or offer.is_usable
 
     def _find(self, key: str, meaning: Meaning) -> Function | None:
-        """The function for the agreed version of a command, or None."""
+        """The function for the agreed version of a command, or None.
+
+        Where other code is allowed, this falls back on it. If it takes the newest function, it
+        records that in `accepted`.
+        """
         function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
         if function is None and self.on_trial.get(key) == meaning:
             function = self._find_similar(key, meaning)
@@ -337,13 +365,14 @@ class Versions:
         return function
 
     def _is_compared(self, key: str) -> bool:
+        """Whether an edited handler may run because its outcomes are checked against a record."""
         has_outcomes = self._is_comparing and self.host.store.outcome.is_on
         return has_outcomes and not self.machines.machine_of(key)
 
-    # Others
+    # The other nodes
 
     def members(self, members: Members) -> None:
-        """The membership changed."""
+        """Take over a new membership, and announce this node to it."""
         self.peers.set_members(
             member.nid for member in members.members if member.nid != self.host.nid
         )
@@ -363,7 +392,11 @@ class Versions:
         return {**others, self.host.nid: self.owner.describe(self.mine).started_ms}
 
     def _unheard(self) -> tuple[str, ...]:
-        """The members that may have other classes. The first writes cannot wait for their tick."""
+        """Return the members that we have not heard from, and that should reply at once.
+
+        The first writes of machines depend on the members' classes, and should not have to wait a
+        second for the regular announcements. A program without machines asks nobody.
+        """
         return tuple(self.peers.below(1)) if self.mine.machines else ()
 
     def propose_shift(self, shift_ms: int) -> None:
@@ -384,6 +417,7 @@ class Versions:
             return True
         if program is None:
             return False
+
         before = self.peers.program_of(nid)
         self.peers.receive(nid, program)
         if program.processor not in ("", PROCESSOR):
@@ -394,6 +428,7 @@ class Versions:
             )
         if before.memory.is_full != program.memory.is_full:
             self.owner.peer_memory_changed()
+
         has_other_classes = before.machines != program.machines
         if has_other_classes:
             self.rollout.forget(nid)
@@ -420,7 +455,10 @@ class Versions:
                     )
 
     def _warn_conflicts(self) -> None:
-        """Log what does not fit the data. A replay meets the schemas of releases long gone."""
+        """Log the ways in which this program's classes do not fit the stored machines.
+
+        We wait until the node has caught up, since a replay passes through outdated schemas.
+        """
         if not self.is_current:
             return
         for conflict in self.machines.conflicts():
@@ -429,6 +467,7 @@ class Versions:
             self._warn(question)
 
     def _warn(self, text: str) -> None:
+        """Log a warning, once for each text."""
         if text not in self._warned:
             self._warned.add(text)
             self.host.log_warn(text)
@@ -443,7 +482,9 @@ class Versions:
     def lead(self, leads: bool, is_young: bool) -> None:
         """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
         self._leads, self._is_young = leads, is_young
-        if self._asked_level > self.host.store.level:  # repeat that ahead of the waiting writes
+        # Our proposal of a level has not been applied yet. Repeat it without the usual delay, so
+        # that it gets into the log ahead of the writes that wait for it.
+        if self._asked_level > self.host.store.level:
             self._proposed = (-1, 0.0)
         if self._unheard():  # the note from this node's start may have found no link yet
             self.announce()
@@ -451,18 +492,25 @@ class Versions:
         self._follow_up()
 
     def caught_up_changed(self) -> None:
-        """React to `is_current`. A probe must not pass before a misfit with the data is known."""
+        """React to a change of `is_current`.
+
+        The classes are checked at once. If we waited for the next tick, a readiness probe could
+        pass on a node that cannot read its data.
+        """
         if self.is_current:
             self._look_again()
         self.consider()
 
     def _look_again(self) -> None:
-        """The log may have filled a field that a class cannot read. Half a snapshot is no proof."""
+        """Check again whether our classes fit the data, unless a snapshot is only half loaded.
+
+        New entries may have filled a field that one of them cannot read.
+        """
         if self.mine.machines and not self.owner.is_loading():
             self.find_foreign()
 
     def _follow_up(self) -> None:
-        """Propose the migrations and the agreement that are due. Not while an entry is applied."""
+        """Propose the migrations and the agreement that are due. Do not call it inside an entry."""
         self.machines.drive(self._leads)
         self.consider()
 
@@ -505,6 +553,7 @@ class Versions:
         """The agreement to propose, or None if the current one is right or has to stay."""
         if self.why_too_old() or (agreement.level < LEVEL_MIN and self.peers.has_newcomers()):
             return None
+
         # Go no higher than needed, so that nodes can return to their previous release.
         level = max(agreement.level, LEVEL_MIN)
         higher = range(level + 1, (LEVEL if self._is_young else self._asked_level) + 1)
@@ -529,17 +578,22 @@ class Versions:
         return not self.peers.below(level)
 
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
+        """Propose to replace `agreement` with `changed`."""
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         words = [AGREE, agreement.index, changed.encode()]
         if agreement.level < RANDOM_SEEDS <= changed.level:
             words.append(self.owner.new_seed())
         self.owner.write_ahead(words)
+
+        # An older release would accept a level that it does not know, and misread the log. So we
+        # add a command that it lacks. It stops there, and the command's name tells it why.
         if changed.level > max(agreement.level, LEVEL_MIN):
             self.owner.write_ahead([NEEDS_RELEASE[changed.level]])
 
-    # For migrations; see `upgrades.MigrationHost`
+    # For migrations. These methods implement `_commands.upgrades.MigrationHost`.
 
     def machine_offers(self) -> Mapping[str, NodeOffers]:
+        """Return the classes of each active node. An awaited node is listed with none."""
         counted, silent = self._counted()
         return {nid: counted.get(nid, UNREPORTED).machines for nid in (*counted, *silent)}
 
@@ -553,6 +607,7 @@ class Versions:
         self.owner.update_serving()
 
     def overview(self) -> dict[str, Any]:
+        """Describe the levels of the cluster and its nodes, and the versions of its handlers."""
         agreement = self.host.store.agreement
         levels = {nid: self.peers.program_of(nid).level for nid in self.peers.members}
         commands = agreement.commands.items()
@@ -583,22 +638,29 @@ class Versions:
         ]
         return sorted(set.intersection(*by_node))
 
-    # What a command means
+    # Choosing the function for a command
 
     def dispatch(self, target: int, name: str, function: Function) -> Function | RaftException:
-        """The function that the log will run for a new write, or the error that refuses it."""
+        """The function that the log will run for a new write, or the error that refuses it.
+
+        `target` is the worker's offset, and `function` the one in its handler table. If the write
+        needs a new agreement, this proposes that too.
+        """
         self.refresh()  # first, so that a new agreement precedes this command in the log
         agreement = self.host.store.agreement
         key = key_of(target, name)
-        if key not in self.mine.offers:
+        if key not in self.mine.offers:  # a built-in command
             return self.need(level_of(name), name) or function
         if agreement.level < LEVEL_MIN:
             return function  # it waits behind the agreement that raises the level
         if self.machines.machine_of(key):
             return self._computed(key, function)
+
+        # Our preferred version may not be agreed yet, as when the program has just added the
+        # handler. If the next agreement allows the command, we put that into the log ahead of it.
         meaning = agreement.commands.get(key)
         if not isinstance(meaning, Meaning) or not can(self.mine.offers[key][:1], meaning):
-            changed = self._next(agreement)  # the entry in front of this command may allow it
+            changed = self._next(agreement)
             if changed is not None and isinstance(changed.commands.get(key), Meaning):
                 self._offer(agreement, changed)
                 meaning = changed.commands[key]
@@ -607,14 +669,17 @@ class Versions:
         return refusal(name, meaning or self._without(key))
 
     def _computed(self, key: str, newest: Function) -> Function | RaftException:
-        """`dispatch` for a write that the stage will run."""
+        """Like `dispatch`, for a machine's write, which the leader's write pipeline will run."""
         if not self.peers.members and self.machines.is_due:
             return newest  # the migration goes into the log first
         active = Meaning(self.machines.active_version(key), 0, True)
         return self.machines.refusal(key) or self._functions.find(key, active) or newest
 
     def is_computed(self, target: int, name: str) -> bool:
-        """Whether a logged command stands for a result in its entry's header."""
+        """Whether one node has run this logged command, so that the others only store its result.
+
+        That is so for the writes of machines, and for computed steps of a migration.
+        """
         agreement, key = self.host.store.agreement, unpinned(name.lower())
         if target == SYSTEM_TARGET:
             return name == COMPUTED_STEP
@@ -654,17 +719,21 @@ class Versions:
     def logged(self, target: int, name: str, own: Function | None) -> Function | None:
         """The function for a logged command, or None if this node lacks it.
 
-        `own` is the function in the handler table.
+        If the agreement refuses the command, the result is a function that fails on every node.
+        `own` is the function in the handler table, which only the subclass in `_legacy` uses.
         """
         agreement = self.host.store.agreement
         if target == SYSTEM_TARGET:
             return self._step(name) if name.startswith(MIGRATE) else SYSTEM.get(name)
+
         low = name.lower()
         key = key_of(target, low)
         meaning = agreement.commands.get(key)
         if isinstance(meaning, Meaning):
             self.used[key] = meaning.version
             return self._find(key, meaning)
+
+        # The agreement has no version, so this is a built-in command, or else it is refused.
         ours = SPECS.get(low)
         if (
             meaning is None
@@ -684,6 +753,7 @@ class Versions:
     def _step(self, name: str) -> Function:
         """The handler for a step of a migration. Raises CannotApply."""
         function = self.machines.step(name, self.may_accept)
+        # The name is MIGRATE, which may be followed by a machine and its version.
         _, machine, version, *_ = *name.split(), "", "0"
         if function is None:
             meaning = Meaning(int(version), 0, True)
@@ -725,6 +795,7 @@ class Versions:
         }
 
 
+# The handlers of the commands that nodes themselves put into the log, under SYSTEM_TARGET.
 SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
     **dict.fromkeys(NEEDS_RELEASE.values(), lambda node, words: None),
