@@ -18,7 +18,7 @@ from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAga
 from pyraft_fast.future import Future
 
 IDLE_SECONDS: Final = 60.0
-STUCK_SECONDS_MAX: Final = 20  # of the node's disk, before an unfinished backup fails
+STUCK_SECONDS_MAX: Final = 20  # an unfinished backup fails if the disk hangs for this long
 UNFINISHED: Final = -1  # reported as the size while the file is being written
 
 
@@ -31,7 +31,7 @@ class Backup:
         self.fd = -1
         self.size = UNFINISHED
         self.error: RaftException | None = None
-        self.used = now
+        self.used = now  # when the client last asked for it
 
 
 class Backups:
@@ -74,9 +74,11 @@ class Backups:
             backup.error = StorageError(f"cannot read {path}: {error.strerror}")
 
     def read(self, answer: Future, name: str, offset: int, why_stuck: str = "") -> None:
-        """Answer with the file's size and the piece at `offset`, which is empty at the end.
+        """Answer with the file's size and the piece at `offset`. Reading the end closes the backup.
 
-        The size is UNFINISHED while the file is being written.
+        The piece is empty at the end, and also while the file is being written. In that case the
+        size is UNFINISHED, and the client asks again. If the node's disk hangs, the caller says so
+        in `why_stuck`, and an unfinished backup fails rather than keep its client waiting.
         """
         backup = self._known.get(name)
         if backup is None:
@@ -87,6 +89,7 @@ class Backups:
                 )
             )
             return
+
         backup.used = self._loop.time()
         if why_stuck and backup.size == UNFINISHED:
             backup.error = StorageError(f"{why_stuck}; take the backup from another node")
@@ -104,6 +107,7 @@ class Backups:
                 answer.set(StorageError(f"the backup cannot be read: {error.strerror}"))
 
     def _expire(self, name: str) -> None:
+        """Close a backup that has been idle for IDLE_SECONDS, or else look again later."""
         backup = self._known.get(name)
         if backup is None:
             return

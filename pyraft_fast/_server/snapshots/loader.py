@@ -1,4 +1,8 @@
-"""Replaces a shard's data with a snapshot, in slices, so that the loop keeps running."""
+"""Replaces a shard's data with a snapshot, in slices, so that the loop keeps running.
+
+Loading a large snapshot takes seconds, during which clients must still get their LOADING replies.
+`Applier.load` does the work as a generator, and this module decides when to pause it.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +46,7 @@ class SnapshotLoader:
         self._step(self._applier.load(path), consensus)
 
     def _step(self, steps: Iterator[None], consensus: Consensus | None) -> None:
+        """Load for SLICE_SECONDS, and schedule the rest. Any error stops the node."""
         until = self._system.monotonic() + SLICE_SECONDS
         try:
             for _ in steps:

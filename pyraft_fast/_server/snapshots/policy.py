@@ -1,4 +1,8 @@
-"""When an automatic snapshot is due.
+"""Decides when an automatic snapshot is due.
+
+Frequent snapshots waste time on rewriting the same data. Rare ones leave a long log, which fills
+the disk and slows down a restart. So `bytes_left` limits the log since the newest snapshot, and
+most of its limits grow with the size of the data.
 
 All nodes apply the same log, so they reach a limit together. If they also forked together, a lack
 of memory would hit a majority. Therefore a node of a cluster starts during the last quarter before
@@ -37,7 +41,7 @@ PAUSE_SECONDS: Final = 1.0
 
 
 class LogGrowth(NamedTuple):
-    """What has been applied since the newest snapshot."""
+    """The amount of log that has been applied since the newest snapshot."""
 
     commands: int
     nbytes: int
@@ -64,9 +68,13 @@ def count_nodes_ahead(nid: str, member_ids: Collection[str], time_ms: int) -> in
 
 
 def bytes_left(growth: LogGrowth, snapshot_bytes: int, log_max: int | None, share: float) -> int:
-    """The least that the log must still grow by until a snapshot is due. It may be negative.
+    """Return how many bytes of log can be applied before the caller needs to ask again.
 
-    `snapshot_bytes` is the size of the newest one. A command or an entry counts as one byte.
+    A snapshot is due if the result is 0 or less. Some limits count commands or entries. Each of
+    those takes at least a byte, so with 1,000 commands left, it is safe to wait for 1,000 bytes.
+
+    `snapshot_bytes` is the size of the newest snapshot, and `log_max` is `--log-max`. All limits
+    are multiplied by `share`, which comes from `share_of_limit`.
     """
 
     def left(limit: int, used: int) -> int:
@@ -75,12 +83,16 @@ def bytes_left(growth: LogGrowth, snapshot_bytes: int, log_max: int | None, shar
     # This limit always applies, because the log must reach back to the newest snapshot.
     entries_left = left(SNAPSHOT_ENTRIES_MAX, growth.entries)
     commands_left = left(log_max or common.CONF_LOG_MAX, growth.commands)
+    # A number that the user has chosen, by flag or in pyraft's variable, replaces the rules below.
     if log_max or common.CONF_LOG_MAX != common.LOG_MAX_DEFAULT:
         return min(entries_left, commands_left)
 
     seconds_max = max(REPLAY_SECONDS_MIN, snapshot_bytes * REPLAY_SECONDS_PER_BYTE)
     if growth.commands and growth.seconds >= share * seconds_max:
         return 0
+
+    # The first limit that is reached counts. The last one needs both enough commands and enough
+    # bytes, so that a large snapshot is not rewritten to save a small log.
     return min(
         entries_left,
         left(max(LOG_COMMANDS_MAX, snapshot_bytes // ITEM_BYTES), growth.commands),

@@ -20,12 +20,12 @@ class ReplayCost:
     def __init__(self, dispatch_table: DispatchTable, system: System) -> None:
         self._dispatch_table = dispatch_table
         self._system = system
-        self._seen_ns: dict[str, int] = {}  # by command
+        self._seen_ns: dict[str, int] = {}  # each command's total time at the last update
         self._seconds = 0.0
         self._update_at = 0.0
 
     def seconds(self) -> float:
-        """The sum, which may be half a second old."""
+        """Return the estimated time of a replay, which may be UPDATE_SECONDS out of date."""
         if self._system.monotonic() >= self._update_at:
             return self.update()
         return self._seconds
@@ -36,7 +36,7 @@ class ReplayCost:
         for name, stats in self._dispatch_table.command_stats.copy().items():
             total_ns = stats.times.sum_ns
             added_ns = total_ns - self._seen_ns.get(name, 0)
-            if added_ns < 0:  # CONFIG RESETSTAT
+            if added_ns < 0:  # CONFIG RESETSTAT has set the total back to 0
                 added_ns = total_ns
             self._seen_ns[name] = total_ns
             if added_ns and self._is_logged(name):
@@ -48,6 +48,7 @@ class ReplayCost:
         self._seconds = max(0.0, self._seconds - seconds)
 
     def _is_logged(self, name: str) -> bool:
+        """Whether a replay would run this command. The statistics include reads too."""
         command = self._dispatch_table.known.get(name) or self._dispatch_table.find(name)
         if command is None or command.spec is None:  # the log has commands that clients cannot send
             return True

@@ -6,9 +6,10 @@ the parent exits. It takes no locks and logs nothing. It leaves through `os._exi
 flush the parent's buffers a second time. Before each record, it checks that the parent is still
 alive.
 
-The program's threads may run in the child too, so its word is not enough. It leaves a temporary
-file, which a thread of ours verifies and renames once the child has ended. Until then, no restart,
-peer or backup can find the snapshot, and nothing is deleted in its favour.
+The child reports success or an error through a pipe. We do not rely on that alone, because a fork
+hook of the user's program may start a thread there, which could write into the wrong file. So the
+child leaves a temporary file, which a thread of ours verifies and renames once the child has ended.
+Until then, no restart, peer or backup can find the snapshot, and nothing is deleted in its favour.
 
 A failure is logged with its cause, such as a full disk or a key that cannot be encoded. No data are
 lost: the log is kept, and the snapshot is retried later. A child that hangs (see `_runtime.fork`)
@@ -45,7 +46,7 @@ RESULT_BYTES_MAX: Final = 64 * 1024
 RETRY_SECONDS: Final = 60.0  # before the next automatic attempt after a failure
 FULL_SECONDS: Final = 5.0  # retry sooner on a full disk, because a snapshot frees log space
 EXIT_FULL: Final = 2  # the child's exit status if the disk is full
-REAP_SECONDS: Final = 0.01
+REAP_SECONDS: Final = 0.01  # between checks for the child's exit
 STALL_SECONDS: Final = 5.0  # that a child may sleep; doubles with each that is killed in a row
 RESTARTS_MAX: Final = 3  # in a row, before the waiters get an error
 DONE: Final = b"ok"
@@ -58,6 +59,9 @@ class SnapshotWriter:
     """Runs at most one snapshot child at a time. Loop thread only.
 
     `taken(path, index, term)` is called when a snapshot is verified and durable.
+
+    A snapshot passes through `start`, `_readable` (the child's report), `_reap` (its exit),
+    `_verify` and `_finish`.
     """
 
     def __init__(
@@ -75,7 +79,7 @@ class SnapshotWriter:
         self._result = b""
         self._is_full = False  # the last attempt found the disk full
         self._waiters: list[Waiter] = []
-        self._not_before = 0.0
+        self._not_before = 0.0  # after a failure, no automatic snapshot starts before this time
         self.failures = 0
         self.last_error = ""
         self.last_seconds = 0.0
@@ -84,7 +88,8 @@ class SnapshotWriter:
         self._began = 0.0
         self._watch: StallWatch | None = None
         self._stalls = 0  # children that have hung since the last success
-        # Takes over the waiters of a child that hung. None if later data are of no use to them.
+        # Starts a new snapshot for the waiters of a child that hung. It is None if they need the
+        # data of the original moment, and they then get an error.
         self.restart: Callable[[list[Waiter]], None] | None = None
 
     @property
@@ -110,12 +115,14 @@ class SnapshotWriter:
         except OSError as error:
             self._finish(f"cannot fork: {error.strerror}")
             return
+
         self.forks += 1
         self.last_fork_us = (time.perf_counter_ns() - before_ns) // 1000
         self._child = child
         self._meta = meta
         self._path = path
         self._result = b""
+
         os.set_blocking(child.channel.fileno(), False)
         self._loop.add_reader(child.channel.fileno(), self._readable, child)
         stall_seconds = STALL_SECONDS * 2**self._stalls
@@ -131,6 +138,7 @@ class SnapshotWriter:
         self._waiters += waiters
 
     def _readable(self, child: ForkedChild[BinaryIO]) -> None:
+        """Collect the child's report, which is DONE or an error's text, until the pipe closes."""
         try:
             data = os.read(child.channel.fileno(), RESULT_BYTES_MAX)
         except BlockingIOError:
@@ -151,6 +159,7 @@ class SnapshotWriter:
             self._loop.remove_reader(self._child.channel.fileno())
 
     def _stalled(self) -> None:
+        """Kill a child that hangs, and start again if that is allowed."""
         self._kill()
         self._stalls += 1
         cause = "the writing process hung, probably on a lock of one of the program's threads"
@@ -202,6 +211,7 @@ class SnapshotWriter:
             self._finish(str(error))
 
     def _finish(self, error: str) -> None:
+        """End the attempt and answer its waiters. An empty `error` means success."""
         waiters, self._waiters = self._waiters, []
         meta, self._meta = self._meta, None
         self.last_error = error
@@ -215,6 +225,7 @@ class SnapshotWriter:
             logger.error("snapshot failed, the log is kept: %s", error)
             fail_all(waiters, StorageError(f"snapshot failed: {error}"))
             return
+
         self._stalls = 0
         self.measure(self._path)
         self._taken(self._path, meta.index, meta.term)
@@ -244,6 +255,7 @@ class SnapshotWriter:
 
 
 def _describe_death(status: int | None) -> str:
+    """Explain the exit of a child that has reported nothing."""
     if status is None:
         return "the writing process ended early"
     text = f"the writing process ended with status {status}"
@@ -278,6 +290,7 @@ def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: Bina
     detach(pipe.fileno())
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
     status = 1
     try:
         write_temporary(path, meta, items(), check_abort=parent_watch())
@@ -290,6 +303,7 @@ def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: Bina
     else:
         report = DONE
         status = 0
+
     pipe.write(report[:RESULT_BYTES_MAX])
     pipe.flush()
     return status

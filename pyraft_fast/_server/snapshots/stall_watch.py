@@ -1,4 +1,8 @@
-"""Notices a forked child that waits for a lock which nobody will release; see `_runtime.fork`."""
+"""Notices a forked child that waits for a lock which nobody will release.
+
+A fork copies all locks, but not the other threads that hold them (`_runtime.fork`). A plain timeout
+could not tell such a deadlock from a large snapshot, so we measure how long the child sleeps.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from typing import Final
 
 from pyraft_fast._runtime.fork import SleepMeter
 
-CHECKS: Final = 10  # within the time limit
+CHECKS: Final = 10  # how often we look at the child within `seconds_max`
 
 
 class StallWatch:

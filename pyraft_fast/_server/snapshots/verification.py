@@ -1,4 +1,8 @@
-"""Reads back the file that a child has written, and gives it a snapshot's name if it is intact."""
+"""Reads back the file that a child has written, and gives it a snapshot's name if it is intact.
+
+Once a snapshot counts, the log before it may be deleted. Damage must therefore be found now, and
+not at the next restart.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ class Verification:
         self._is_cancelled = False
 
     def run(self) -> None:
-        """Do the work. It reads the whole file, so it belongs in a thread."""
+        """Verify and rename the file. This reads all of it, so call it in another thread."""
         failure = None
         try:
             publish_snapshot(self._path, self._disk, self._check_abort)
