@@ -1,1 +1,36 @@
-"""Finds the source that a write handler depends on. Start with `dependencies`."""
+"""Computes a fingerprint of the source code that a write handler depends on.
+
+Every node runs the write handlers of the user's program, so all must have the same code for them
+(`_server.upgrades`). A checksum of the function alone would miss an edit to a helper. A checksum of
+the whole program would refuse every handler during every deployment. So we read the program's
+syntax trees, and collect the source that can affect one handler. We say that this source *counts*:
+
+    RATES = {"eu": 20}               # counts, because `price` names it
+    RATES["us"] = 7                  # counts, because it changes that object
+    GREETING = "hello"               # does not count
+
+    def price(node, words):          # the handler
+        node.data["tax"] = RATES[words[1]]
+
+Where names do not tell what a handler uses, as with `getattr(plan, name)`, all source counts that
+it might use. That is a *guess*, and the user gets a warning that names it.
+
+    handlers.py       the entry point, `source_of`: from a callable to its syntax trees
+    dependencies.py   the rules for what counts, and the search that applies them
+    changes.py        recognizes statements that change an object in place
+    names.py          follows a name to its definitions and its uses, across modules
+    modules.py        reads and indexes the source of one module
+    spelling.py       turns a syntax tree into the words that are checksummed
+
+In this package, a variable called `node` is a node of a syntax tree, and a `Place` is such a node
+with its module. Only names such as `is_node`, `makes_node` and `node_members` mean a `RaftNode`. A
+*binding* gives a variable its value, and a *use* is an expression that refers to it.
+
+The serving loop's thread calls this when a handler table changes. Three rules must hold:
+
+- None of the program's code is imported or run.
+- The same source has the same fingerprint on every node and every version of Python.
+- Logs and snapshots hold fingerprints, so any change to what counts needs a new agreement level.
+
+The search can miss things. `_server.digests` still notices if a handler's results then differ.
+"""

@@ -15,8 +15,7 @@ Where a name does not tell the value, all source counts that could have made it:
     more than `PIECES_MAX` definitions       the same
 
 Comments, docstrings, layout, the order of definitions and the names of the program's modules do not
-count. Nor does the statement that makes the node, since its id and address may stand there.
-Whatever this misses still shows in the handler's outcome.
+count. Nor does the statement that makes the `RaftNode`, since its id and address may stand there.
 
 `checksum` covers the set of these pieces, but not which definition has which. If `Trial.fee`
 returns 0 and `Standard.fee` 50, it stays the same when `Student.fee` goes from 50 to 0. So from
@@ -59,12 +58,15 @@ CALLED_BY_NAME: Final = {
     "property",
     "staticmethod",
 }
-# A base class from another library may call any method, as `JSONEncoder` calls `default`.
+# Base classes from these packages call no methods behind our back. One from any other library may,
+# as `JSONEncoder` calls `default`, so all methods of its subclasses count.
 PASSIVE_BASES: Final = {"abc", "pyraft_fast", "typing"}
+# Code that uses one of these can reach any attribute without naming it.
 ANY_MEMBER: Final = {
     "__dict__", "__getattribute__", "getattr", "inspect.getmembers", "operator.attrgetter",
     "operator.methodcaller", "vars",
 }  # fmt: skip
+# Code that uses one of these can reach any module without an import statement.
 ANY_MODULE: Final = {
     "__import__", "eval", "exec", "importlib.import_module", "importlib.util.module_from_spec",
     "pkgutil.resolve_name", "pydoc.locate", "runpy.run_module", "runpy.run_path", "sys.modules",
@@ -72,11 +74,11 @@ ANY_MODULE: Final = {
 }  # fmt: skip
 # The fields of compound statements that decide whether their bodies run, and with which values.
 HEADER_FIELDS: Final = ("test", "target", "iter", "items", "subject", "pattern", "guard", "type")
-OWN_CODE: Final = "its own code"  # stands for the name of a handler, which does not count
+OWN_CODE: Final = "its own code"  # labels the handler in messages, since its name does not count
 
 
 class Definition(NamedTuple):
-    """A function, class or assignment that counts. Its place tells it from an identical one."""
+    """A function, class or assignment that counts. `path` and `line` tell equal ones apart."""
 
     name: str
     checksum: int
@@ -89,7 +91,19 @@ class TooMuchSource(Exception):
 
 
 class Dependencies:
-    """The source of one handler. Add its parts, and then call `checksum`. Raises TooMuchSource."""
+    """The source of one handler. Add its parts, and then call `checksum`. Raises TooMuchSource.
+
+    This is a search with work lists. Counting a piece of source (`_add_tree`) visits the names in
+    it, and each name may add work of three kinds:
+
+    - `_steps` count the definitions that names lead to.
+    - `_members` are the methods and fields of counted classes. Each waits until its name appears in
+      `_attributes`, which holds every `.name` in the counted source.
+    - `_searches` go the other way, from a variable to the code that calls or changes it. They run
+      when no steps are left, so that they can skip source that counts anyway.
+
+    The order of this work can affect the checksum, so it must stay as it is.
+    """
 
     def __init__(self, names: Names) -> None:
         self._names = names
@@ -97,17 +111,16 @@ class Dependencies:
         self._by_name: dict[str, set[int]] = {}
         self._definitions: set[Definition] = set()
         self.guesses: set[str] = set()  # what counts only because it may matter, for a message
-        self._seen: set[Hashable] = set()
-        self._counted: set[ast.AST] = set()
+        self._seen: set[Hashable] = set()  # work that is done, so that cycles end
+        self._counted: set[ast.AST] = set()  # trees that count with all that is inside them
         self._steps: deque[Callable[[], object]] = deque()
-        # These come last, because they skip what names have led to anyway.
         self._searches: list[Callable[[], None]] = []
         self._attributes: set[str] = set()
-        self._members: list[tuple[str, Place]] = []  # they count once they are named
-        self._classes: list[Variable] = []
+        self._members: list[tuple[str, Place]] = []
+        self._classes: list[Variable] = []  # counted classes whose subclasses do not count yet
 
     def checksum(self) -> int:
-        """Follow all that was added, and return a positive number."""
+        """Finish the search, and return a checksum of 32 bits. It is never 0 (unknown)."""
         self._follow_names()
         while self._searches:
             searches, self._searches = self._searches, []
@@ -133,9 +146,11 @@ class Dependencies:
         return sums
 
     def _follow_names(self) -> None:
+        """Run all steps, and count the members that they name, until nothing new turns up."""
         while self._steps:
             while self._steps:
                 self._steps.popleft()()
+
             members, self._members = self._members, []
             for name, place in members:
                 if name in self._attributes:
@@ -144,10 +159,12 @@ class Dependencies:
                     self._add_places([place], "all members of its classes")
                 else:
                     self._members.append((name, place))
+
             while self._classes and "__subclasses__" in self._attributes:
                 self._searches.append(partial(self._add_subclasses, self._classes.pop()))
 
     def _is_new(self, *key: Hashable) -> bool:
+        """Return True the first time that this key is passed, and False from then on."""
         is_new = key not in self._seen
         self._seen.add(key)
         return is_new
@@ -158,9 +175,11 @@ class Dependencies:
     # The parts of a handler
 
     def add_function(self, module: SourceModule, node: ast.AST, is_wrapped: bool) -> None:
-        """Count a function without its name, unless a decorator has led to it already.
+        """Count one of a handler's functions, unless it lies in source that counts already.
 
-        With `is_wrapped`, a library holds it, and perhaps some arguments too.
+        Its name is left out, so renaming it changes nothing. `is_wrapped` says that the handler has
+        a wrapper whose source we do not read. That may hold arguments, as `partial(pay, fee=3)`
+        does, so the calls that take this function count too.
         """
         if self._is_counted(module, node):
             return
@@ -179,7 +198,7 @@ class Dependencies:
         """Count the class of the object that a handler is bound to, and what makes such objects."""
         uses = self._names.uses(module.defined_by(node))
         if any(changes.is_decorator(*use) and self._is_counted(*use) for use in uses):
-            return  # it counts already, with its arguments
+            return  # the class is a decorator of counted code, which includes its arguments
         self._steps.append(partial(self._add_class, module, node))
         for kind in self._names.lineage(module, node):
             if not isinstance(kind, str):
@@ -205,7 +224,11 @@ class Dependencies:
     # Pieces of source
 
     def _add_places(self, places: Iterable[Place], guess: str = "") -> None:
-        """Count statements or expressions. Their order within a module counts too."""
+        """Queue statements or expressions to be counted, each with its position in its module.
+
+        The position matters because `FEE = 1; FEE = 2` differs from `FEE = 2; FEE = 1`. If the
+        places are a guess, `guess` describes them for the user's warning.
+        """
         positions = Counter[SourceModule]()
         for module, node in places:
             positions[module] += 1
@@ -215,6 +238,7 @@ class Dependencies:
                 self.guesses.add(guess)
 
     def _add_place(self, module: SourceModule, node: ast.AST, position: int, guess: str) -> None:
+        """Count one statement or expression, with the conditions under which it runs."""
         if not self._is_new("place", node, position):
             return
         parts = [position, _conditions(module, node)]
@@ -235,6 +259,7 @@ class Dependencies:
             self._add_tree(module, parts, guess or OWN_CODE)
 
     def _add_definition(self, module: SourceModule, node: ast.stmt, tree: object) -> None:
+        """Count `tree`, and record it under the name that `node` defines, for `named_checksum`."""
         name = _qualified_name(module, node)
         checksum = self._add_tree(module, tree, name)
         # The main script may be imported a second time under its name, and must not count twice.
@@ -242,16 +267,19 @@ class Dependencies:
         self._definitions.add(Definition(name, checksum, path, node.lineno))
 
     def _add_tree(self, module: SourceModule, tree: object, name: str) -> int:
+        """Count a tree, queue all that it names, and return its checksum. `name` labels it."""
         if len(self._checksums) > PIECES_MAX:
             raise TooMuchSource
         return self.add_words(spell(tree, partial(self._visit, module)), name)
 
     def _add_class(self, module: SourceModule, node: ast.ClassDef) -> None:
+        """Count a class's header and fields. Most methods wait until counted source names them."""
         if not self._is_new("class", node):
             return
         bases = {
             package(base) for base in self._names.lineage(module, node) if isinstance(base, str)
         }
+
         whole: list[object] = [node.bases, node.keywords, node.decorator_list]
         for member in node.body:
             if isinstance(member, FUNCTIONS):
@@ -262,10 +290,14 @@ class Dependencies:
                 if member.name == "__init_subclass__":
                     self._attributes.add("__subclasses__")
             elif "pyraft_fast" in bases and isinstance(member, ast.AnnAssign):
-                # The fields of a machine are stored separately. Other classes form one value.
+                # A machine stores each field separately, so only the named ones matter. An object
+                # of any other class is stored as one value, which depends on all its fields.
                 self._members.append((ast.unparse(member.target), (module, member)))
             else:
                 whole.append(member)
+
+        # A metaclass, like `__init_subclass__`, may keep a registry of subclasses, through which
+        # the handler can reach them. So we act as if the source had said `__subclasses__`.
         if any(keyword.arg == "metaclass" for keyword in node.keywords):
             self._attributes.add("__subclasses__")
         self._classes.append(module.defined_by(node))
@@ -274,6 +306,7 @@ class Dependencies:
     def _runs_unnamed(
         self, module: SourceModule, method: ast.FunctionDef | ast.AsyncFunctionDef
     ) -> bool:
+        """Whether a method may run although no source names it, like `__eq__` or a validator."""
         if method.name.startswith("__") and method.name.endswith("__"):
             return True
         if any(self._is_ours(module, one) for one in method.decorator_list):
@@ -282,6 +315,7 @@ class Dependencies:
         return bool(decorators - CALLED_BY_NAME)
 
     def _is_ours(self, module: SourceModule, decorator: ast.AST) -> bool:
+        """Whether a decorator comes from pyraft-fast."""
         targets = self._names.resolve(module, getattr(decorator, "func", decorator))
         return any(isinstance(one, str) and package(one) == "pyraft_fast" for one in targets)
 
@@ -309,26 +343,35 @@ class Dependencies:
         return node
 
     def _visit_name(self, module: SourceModule, node: ast.AST, name: str) -> object:
+        """Queue the definitions behind a name or attribute, and return what to spell for it."""
         targets = self._names.resolve(module, node)
         if isinstance(node, ast.Attribute) and not targets:
+            # We do not know the type of `plan` in `plan.fee`, so any counted class may supply it.
             self._attributes.add(name)
             if self._may_be_node(module, node.value) and self._is_new("of the node", name):
                 self._searches.append(partial(self._add_node_member, name))
             return node
+
         is_read = not changes.is_written(module, node)
         for target in targets:
             self._add_target(module, target, is_read)
         if not targets and hasattr(builtins, name):
             self._add_target(module, name, is_read)
+
+        # A name that nothing binds may have been made with `globals()[name] = ...`.
         is_generated = not (hasattr(builtins, name) or name.startswith("__"))
         if not targets and (name == "globals" or (is_generated and "globals" in module.mentions)):
             self._add_module(module)
+
+        # A library's source does not count, so we spell the full name. Otherwise it would go
+        # unnoticed if `from math import floor as cut` became `from math import ceil as cut`.
         libraries = [
             one for one in targets if isinstance(one, str) and package(one) != "pyraft_fast"
         ]
         return sorted(set(libraries)) or name
 
     def _may_be_node(self, module: SourceModule, node: ast.expr) -> bool:
+        """Whether an expression may be the `RaftNode`. Any parameter but `self` or `cls` may."""
         if not isinstance(node, ast.Name) or node.id in ("self", "cls"):
             return False
         variable = module.variable(node)
@@ -336,6 +379,7 @@ class Dependencies:
         return is_parameter or self._names.is_node(variable)
 
     def _add_quoted_types(self, module: SourceModule, hint: ast.AST) -> None:
+        """Count the program's types that an annotation names in strings, as in `list["Order"]`."""
         for node in ast.walk(hint):
             if isinstance(node, ast.Constant) and isinstance(node.value, str):
                 for dotted in re.findall(r"[\w.]+", node.value):
@@ -344,6 +388,7 @@ class Dependencies:
                             self._add_target(module, target, True)
 
     def _add_target(self, module: SourceModule, target: Target, is_read: bool) -> None:
+        """Count what a name refers to. Of libraries, only the tools of reflection add anything."""
         if isinstance(target, SourceModule):
             self._add_module(target)
         elif isinstance(target, Variable):
@@ -355,6 +400,10 @@ class Dependencies:
             self.add_files(module)
 
     def _add_variable(self, variable: Variable, is_read: bool) -> None:
+        """Count the statements that bind a variable and, if it is read, those that change it.
+
+        A local variable of counted code needs nothing more. The `RaftNode` is left out on purpose.
+        """
         module = variable.module
         if self._is_counted(module, variable.scope) or self._names.is_node(variable):
             return
@@ -362,16 +411,18 @@ class Dependencies:
             self._searches.append(partial(self._add_changes, variable))
         if not self._is_new("variable", variable):
             return
+
         if not variable.bindings:  # such as `rates.__dict__`, or a name from `__getattr__`
             self._add_module(module)
         bindings = [node for node in variable.bindings if not isinstance(node, ast.arg)]
         self._add_places((module, module.statement(node)) for node in bindings)
-        if len(bindings) < len(variable.bindings):
+        if len(bindings) < len(variable.bindings):  # it is a parameter of an enclosing function
             self._searches.append(partial(self._add_arguments, module, variable.scope))
 
     # Where names do not tell the value
 
     def _add_module(self, module: SourceModule) -> None:
+        """Count all global names of a module, because we cannot tell which of them are used."""
         if not self._is_new("module", module):
             return
         self.guesses.add(f"all of {module.path}")
@@ -387,18 +438,24 @@ class Dependencies:
             self._add_module(other)
 
     def _add_arguments(self, module: SourceModule, function: ast.AST) -> None:
-        """Count what a function may be called with."""
+        """Count a function's defaults and calls, because counted code uses one of its parameters.
+
+        For example, a handler that `make_handler(fee=3)` returns depends on that call.
+        """
         if self._is_counted(module, function) or not self._is_new("arguments", function):
             return
-        if not isinstance(function, FUNCTIONS):
+        if not isinstance(function, FUNCTIONS):  # a lambda
             self._add_places([(module, module.statement(function))])
             if isinstance(assignment := module.parents[function], ast.Assign):
                 for variable in self._variables(module, assignment.targets):
                     self._add_calls(variable)
             return
+
         self._steps.append(partial(self._add_definition, module, function, function.args))
         outer = next(module.scopes(function))
         if isinstance(outer, ast.ClassDef):
+            # A method gets `self` from the calls of its class. Its own calls can be found only by
+            # its name.
             self._add_calls(module.defined_by(outer))
             calls = [
                 changes.chain_from(module, use)[-1]
@@ -406,11 +463,13 @@ class Dependencies:
             ]
             self._add_places([(module, call) for call in calls], f"every call of {function.name}")
             return
+
         self._add_calls(module.defined_by(function))
         if isinstance(outer, FUNCTIONS):  # which may return it, as a decorator with arguments does
             self._add_arguments(module, outer)
 
     def _add_calls(self, variable: Variable) -> None:
+        """Count the places that call a function or class, or pass it on to code that may."""
         if self._names.is_node(variable) or not self._is_new("calls", variable):
             return
         places: list[Place] = []
@@ -425,6 +484,8 @@ class Dependencies:
             elif isinstance(statement, ast.Assign) and len(chain) == 1:  # an alias, or a table
                 for holder in self._variables(module, statement.targets):
                     self._add_calls(holder)
+
+            # After `shop = Shop()`, a later `shop.fee = 3` matters as much as an argument.
             if isinstance(statement, ast.Assign) and statement.value is chain[-1]:
                 for result in self._variables(module, statement.targets):
                     self._add_changes(result)
@@ -434,6 +495,7 @@ class Dependencies:
         return [module.variable(target) for target in targets if isinstance(target, ast.Name)]
 
     def _add_wrapping(self, variable: Variable) -> None:
+        """Count the calls that take a function as an argument, such as `partial(pay, fee=3)`."""
         uses: Iterable[Place] = self._names.uses(variable)
         if isinstance(variable.scope, ast.ClassDef):
             uses = [
@@ -445,6 +507,7 @@ class Dependencies:
         self._add_places(calls, f"every call that takes {variable.name}")
 
     def _add_changes(self, variable: Variable) -> None:
+        """Count the statements that change a variable's object in place, under any name."""
         if self._names.is_node(variable) or not self._is_new("changes", variable):
             return
         places: list[Place] = []
@@ -452,11 +515,13 @@ class Dependencies:
         uses = self._names.uses(variable, changes.AFTER_DEFINITION if is_definition else "")
         for other in changes.other_names(uses):
             self._add_changes(other)
+
         direct = [use for use in uses if changes.may_change(self._names, variable, *use)]
         for module, use in [*direct, *changes.indirect_writes(self._names, variable, uses)]:
             if not self._is_counted(module, use):
                 places.append((module, module.statement(use)))
-            # A decorator that fills a registry may be the handler's own, and so be counted.
+            # The change may be `STEPS[name] = function` inside a decorator that counts already. The
+            # registry's contents then come from all the functions that have this decorator.
             for scope in module.scopes(use):
                 if isinstance(scope, FUNCTIONS) and self._is_counted(module, scope):
                     places += self._decorated_by(module.defined_by(scope))
@@ -472,6 +537,7 @@ class Dependencies:
         self._add_places(classes, f"all subclasses of {variable.name}")
 
     def _add_node_member(self, name: str) -> None:
+        """Count the definitions of an attribute that the program has added to its `RaftNode`."""
         self._add_places(self._names.node_members(name))
 
 
@@ -497,6 +563,7 @@ def _assigned_names(target: ast.AST | None) -> list[str]:
 
 
 def _header(node: ast.AST) -> list[object]:
+    """Return the parts of a compound statement before its colon."""
     return [getattr(node, field, None) for field in HEADER_FIELDS]
 
 

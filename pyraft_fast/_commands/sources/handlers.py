@@ -1,4 +1,10 @@
-"""Takes a handler apart into the functions and objects whose source counts."""
+"""Takes a handler apart into the functions and objects whose source counts.
+
+A handler need not be a plain function. `partial(shop.pay, fee=3)` has four *layers*: the partial,
+the bound method, the object `shop` and the function `Shop.pay`. Decorators and closures add more.
+This module finds the syntax trees of those functions, and the classes of those objects (the
+*owners*). `Dependencies` follows the names from there.
+"""
 
 from __future__ import annotations
 
@@ -22,20 +28,26 @@ ClassPlace: TypeAlias = tuple[SourceModule, ast.ClassDef]
 
 
 class HandlerSource(NamedTuple):
-    """What `Dependencies` has found for a handler. The checksums are 0 if it has no source."""
+    """The fingerprints of a handler. They are 0 if its source is not available."""
 
-    checksum: int
-    named_checksum: int
-    checksums_by_name: dict[str, int]
-    guesses: list[str]
+    checksum: int  # nodes compare this at agreement level 9
+    named_checksum: int  # and this from level 10 on
+    checksums_by_name: dict[str, int]  # lets a message say which definition differs
+    guesses: list[str]  # describes the source that counts only because it may matter
 
 
 def source_of(handler: Callable[..., object], declarations: object) -> HandlerSource:
-    """The fingerprint of a handler's source, and of some plain values that describe it."""
+    """Compute a handler's fingerprints.
+
+    `declarations` holds options that affect the handler but are not in its counted source. They
+    count by their `ascii()` text, which must be the same on every node.
+    """
     layers = _layers(handler)
     names = names_of(package(getattr([*unwrapped(handler), handler][0], "__module__", None)))
+
     functions = [layer for layer in layers if type(layer) is FunctionType]
     places = [_definitions(names, function) for function in reversed(functions)]
+    # A partial, or a library's function, may hold arguments that appear in none of these trees.
     is_wrapped = not all(places) or any(type(layer) is partial for layer in layers)
     owners = [place for layer in layers for place in _classes(names, layer)]
     if not any(places):
@@ -51,6 +63,11 @@ def _count(
     is_wrapped: bool,
     declarations: str,
 ) -> HandlerSource:
+    """Run the search from these functions and classes.
+
+    If it grows too large, all of the program's files count instead. Then any edit changes the
+    fingerprint, but the start is not held up.
+    """
     dependencies = Dependencies(names)
     dependencies.add_words([declarations])
     try:
@@ -76,7 +93,7 @@ def _count(
 def _layers(handler: object) -> list[Any]:
     """A handler and all that it wraps, outermost first."""
     layers = [bare(handler)]
-    for layer in layers:
+    for layer in layers:  # the list grows while we loop
         for inner in _inside(layer):
             if len(layers) < LAYERS_MAX and not any(inner is known for known in layers):
                 layers.append(inner)
@@ -84,7 +101,11 @@ def _layers(handler: object) -> list[Any]:
 
 
 def _inside(layer: Any) -> list[object]:
-    """Goes by exact types, because any other look at a lazy object would load it."""
+    """Return the objects that one layer wraps or encloses.
+
+    We use `type` and `getattr_static`, because `isinstance` or `getattr` would make a lazy proxy
+    load its object, and so run the program's code.
+    """
     if type(layer) is MethodType:
         return [layer.__self__, layer.__func__]
     if issubclass(type(layer), partial):
@@ -100,7 +121,9 @@ def _inside(layer: Any) -> list[object]:
 
 
 def _definitions(names: Names, function: FunctionType) -> list[Place]:
-    """A function's source. Lambdas that share a line cannot be told apart.
+    """Find a function's tree by its name and line, or return [] if it is not in the program.
+
+    Lambdas that share a line cannot be told apart, so all of them are returned.
 
     `functools.wraps` replaces a function's name and module, but not its code or its globals.
     """
@@ -117,6 +140,7 @@ def _definitions(names: Names, function: FunctionType) -> list[Place]:
 
 
 def _classes(names: Names, layer: object) -> list[ClassPlace]:
+    """Find the program's definitions of an object's class, or of the object if it is a class."""
     kind: Any = layer if issubclass(type(layer), type) else type(layer)
     module = names.module(kind.__module__)
     if module is None:

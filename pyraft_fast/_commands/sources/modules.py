@@ -1,4 +1,12 @@
-"""The source of one module: its scopes, and the places that bind and mention each name."""
+"""Finds and reads the source of one module, and indexes the names in it.
+
+Python's syntax trees have no links to parents, and do not say which variable a name refers to.
+`SourceModule` adds both, by Python's rules for scopes. Each index is built on first use, because
+most modules of a large program never need to be parsed.
+
+A handler may import a module only when it runs, so one node may have imported it and another not.
+Both must get the same fingerprint, so `path_of` and `load` find source without importing it.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +24,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from pyraft_fast._commands.fingerprint import file_of, parse_source
 
-MODULES_MAX: Final = 10_000  # whose source is kept
+MODULES_MAX: Final = 10_000  # in the cache of sources
 IMPORT: Final = re.compile(r"from +[\w.]+|import *\((?:#.*|[^)])*|import (?:\\\n|.)*")
 FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
 DEFINITIONS: Final = (*FUNCTIONS, ast.ClassDef)
@@ -56,6 +64,7 @@ class SourceModule:
 
     @cached_property
     def tree(self) -> ast.Module:
+        """The syntax tree, which is empty if the text cannot be parsed."""
         try:
             return parse_source(self.text)
         except (SyntaxError, ValueError, RecursionError):
@@ -73,7 +82,10 @@ class SourceModule:
 
     @cached_property
     def mentions(self) -> dict[str, list[ast.AST]]:
-        """The names and attributes in the module. An alias is listed under both its names."""
+        """The expressions that read each name, or use an attribute of that name.
+
+        After `from rates import FEE as F`, a use of `F` is listed under both `F` and `FEE`.
+        """
         originals = {node.asname: node.name for node in self.parents if isinstance(node, ast.alias)}
         found: dict[str, list[ast.AST]] = {}
         for node in self.parents:
@@ -86,7 +98,7 @@ class SourceModule:
 
     @cached_property
     def bindings(self) -> dict[tuple[ast.AST, str], list[ast.AST]]:
-        """`Variable.bindings`, by scope and name."""
+        """The nodes that give each variable a value, by scope and name."""
         found: dict[tuple[ast.AST, str], list[ast.AST]] = {}
         for node in self.parents:
             if name := _bound_name(node):
@@ -112,7 +124,11 @@ class SourceModule:
             yield node
 
     def scopes(self, node: ast.AST) -> Iterator[ast.AST]:
-        """The scopes around a node, innermost first. Defaults and decorators stand outside."""
+        """Yield the scopes around a node, from the innermost to the module.
+
+        As in Python, a function's defaults and decorators belong to the scope around it, and so
+        does the first iterable of a comprehension.
+        """
         for child in self.ancestors(node):
             parent = self.parents.get(child)
             is_parameter = isinstance(node, ast.arg) and child is self.parents[node]
@@ -155,6 +171,7 @@ Place: TypeAlias = tuple[SourceModule, ast.AST]
 
 
 def _bound_name(node: ast.AST) -> str | None:
+    """Return the name to which this node gives a value, if any."""
     if isinstance(node, ast.Name):
         return None if isinstance(node.ctx, ast.Load) else node.id
     if isinstance(node, ast.arg):
@@ -187,6 +204,7 @@ def _find_spec(name: str) -> ModuleSpec | None:
             return None
     finders = map(get_importer, folders_of(parent))  # `find_spec` would import the parent
     specs = [spec for finder in finders if finder and (spec := finder.find_spec(name))]
+    # As in an import, a real module wins over a namespace package, which has no loader.
     return max(specs, key=lambda spec: spec.loader is not None, default=None)
 
 
@@ -199,7 +217,10 @@ def folders_of(package: str) -> list[str]:
 
 
 def load(name: str, path: str) -> SourceModule:
-    """A module's source, which may be empty. It is read once, since a deployment may replace it."""
+    """Return a module's source, which is empty if it cannot be read.
+
+    The result is cached, since a deployment may replace the file while the old code still runs.
+    """
     return _load(name, path, sys.modules.get(name))
 
 

@@ -1,4 +1,16 @@
-"""Resolves the names in a program's source across its modules, without running any of it."""
+"""Resolves the names in a program's source across its modules, without running any of it.
+
+`modules` knows one file at a time. This module follows imports, in both directions:
+
+    resolve   from an expression to its definition: `rates.FEE` is the variable FEE in rates.py
+    uses      from a variable to all expressions that refer to it, in any module
+
+We stop at libraries, and know their objects only by name, such as "math.floor". Parsing a large
+program takes seconds, so searches first rule out modules by their plain text.
+
+It also recognizes the program's `RaftNode`. The statement that makes it must not count, since it
+may hold each node's own id and address. Attributes that the program adds to it do count.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +45,11 @@ Target: TypeAlias = Variable | SourceModule | str
 
 
 class Names:
-    """The names of the program in package `home`, which may be installed like a library."""
+    """Resolves and caches the names of one program.
+
+    `home` is the top-level package of the handler. It belongs to the program even if it is
+    installed in site-packages, where all other packages are libraries.
+    """
 
     def __init__(self, home: str) -> None:
         self._home = home
@@ -69,7 +85,7 @@ class Names:
         return sorted(modules, key=lambda module: module.path)  # nodes may import in another order
 
     def files_checksum(self, module: SourceModule) -> int:
-        """Covers the outermost package of a module, or else the files in and below its folder.
+        """Checksum all Python files of a module's outermost package, or else of its folder tree.
 
         Their text counts as it is, because parsing a large program takes many seconds.
         """
@@ -77,7 +93,10 @@ class Names:
         return _files_checksum(root)
 
     def resolve(self, module: SourceModule, node: ast.AST) -> list[Target]:
-        """The meanings of a name such as `FEE` or `rates.FEE`. Other expressions give []."""
+        """Return what a name such as `FEE` or `rates.FEE` refers to. Other expressions give [].
+
+        There may be several targets, as when both branches of an `if` import the name.
+        """
         if node not in self._resolved:
             self._resolved[node] = self._resolve(module, node)
         return self._resolved[node]
@@ -108,11 +127,15 @@ class Names:
         return [other for name in names if (other := self.module(name))]
 
     def origins(self, variable: Variable, passed: tuple[Variable, ...] = ()) -> list[Target]:
-        """Follow a variable through imports. An unbound name, such as `len`, gives []."""
+        """Follow a variable through imports. An unbound name, such as `len`, gives [].
+
+        `passed` holds the variables on the way here, so that circular imports end.
+        """
         if variable in passed:
             return []
         module, scope, name = variable
         aliases = variable.imports
+        # The variable is an origin itself if anything other than an import binds it.
         found: list[Target] = [variable] if len(aliases) < len(variable.bindings) else []
         for alias in aliases + Variable(module, scope, "*").imports:
             statement = module.parents[alias]
@@ -129,6 +152,7 @@ class Names:
         return found
 
     def _member(self, holder: Target, name: str, passed: tuple[Variable, ...]) -> list[Target]:
+        """Resolve `holder.name`. This gives [] for a variable, because its type is unknown."""
         if isinstance(holder, str):
             return [f"{holder}.{name}"]
         if isinstance(holder, Variable):
@@ -155,6 +179,9 @@ class Names:
         found = [variable.module]
         if variable.scope is not variable.module.tree:
             return found
+
+        # The list grows while we loop: if b imports the name from a, then c may import it from b. A
+        # package's `__init__`, or a module with `import *`, can pass it on without using it.
         mention = re.compile(rf"{variable.name}\b({after})")
         for holder in found:  # it grows, because a module can pass a name on
             if variable in self.origins(Variable(holder, holder.tree, variable.name)):
@@ -173,7 +200,7 @@ class Names:
         ]
 
     def lineage(self, module: SourceModule, node: ast.AST) -> list[Place | str]:
-        """The definitions that an expression names, and all their base classes."""
+        """Return the classes that an expression names and all their bases; a library's as a str."""
         found: list[Place | str] = []
         waiting = [(module, node)]
         while waiting:
@@ -197,7 +224,7 @@ class Names:
         return any(isinstance(base, str) and base.endswith(NODE_MAKERS) for base in bases)
 
     def is_node(self, variable: Variable) -> bool:
-        """Whether a variable holds a `RaftNode`."""
+        """Whether a variable holds a `RaftNode`, by its annotation, its assignment or its value."""
         module = variable.module
         for binding in variable.bindings:
             if (hint := getattr(binding, "annotation", None)) and self.makes_node(module, hint):
@@ -206,6 +233,8 @@ class Names:
                 case ast.Assign(value=call) | ast.AnnAssign(value=call) | ast.withitem(call):
                     if isinstance(call, ast.Call) and self.makes_node(module, call.func):
                         return True
+
+        # The source does not show it for `node = build()`. For a global, we can look at the value.
         if variable.scope is not module.tree:
             return False
         value = getattr(sys.modules.get(module.name), "__dict__", {}).get(variable.name)
@@ -236,6 +265,7 @@ class Names:
 
     @cached_property
     def _node_makers(self) -> list[SourceModule]:
+        """The imported modules whose text mentions a way to make a `RaftNode`."""
         return [one for one in self.imported if any(name in one.text for name in NODE_MAKERS)]
 
 
@@ -246,6 +276,7 @@ def names_of(home: str) -> Names:
 
 @lru_cache(maxsize=4)
 def _names_of(home: str, module_ids: tuple[int, ...]) -> Names:
+    """Cache one `Names` for each set of imported modules. `module_ids` is only the cache's key."""
     return Names(home)
 
 
@@ -256,7 +287,10 @@ def _files_checksum(root: Path) -> int:
 
 
 def _python_files(root: Path) -> Iterator[str]:
-    """Folders without any are not searched, which leaves out data and virtual environments."""
+    """Yield the importable Python files in and below `root`, in a fixed order.
+
+    We do not descend below a subfolder that has none. That skips data and virtual environments.
+    """
     for folder, subfolders, files in os.walk(root):
         names = sorted(name for name in files if name.endswith(".py") and name[:-3].isidentifier())
         is_searched = names or folder == str(root)

@@ -1,4 +1,14 @@
-"""Spells a syntax tree in the same words on every Python. Agreements depend on these words."""
+"""Turns a syntax tree into a sequence of words that is the same on every version of Python.
+
+Fingerprints are checksums of these words. The source text would not do, since comments and layout
+must not count. Nor would `ast.dump`, whose output changes between versions of Python.
+
+A node is spelled as its type, its fields and a closing dot. So `fee` becomes:
+
+    'Name' 'id' 'fee' '.'
+
+Logs hold the fingerprints, so these words must never change.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +24,7 @@ def spell(tree: object, rewrite: Callable[[ast.AST], object] = lambda node: node
 
     `rewrite` gets each node, and returns what to spell in its place.
     """
-    waiting = [tree]
+    waiting = [tree]  # a stack, so parts are pushed in reverse order
     while waiting:
         part = waiting.pop()
         if isinstance(part, ast.AST):
@@ -24,7 +34,7 @@ def spell(tree: object, rewrite: Callable[[ast.AST], object] = lambda node: node
         elif isinstance(part, list):
             waiting += reversed(part)
         elif part is not None:
-            # `repr` would escape only the characters that this Python does not know.
+            # `repr` would depend on this Python's Unicode tables, whereas `ascii` does not.
             yield hex(part) if type(part) is int else ascii(part)
 
 
@@ -33,7 +43,11 @@ def _is_docstring(node: ast.AST) -> bool:
 
 
 def _fields(node: ast.AST) -> list[object]:
-    """The fields that newer Pythons add are empty or 0 for source that older ones can run."""
+    """Return the names and values of a node's fields, in a fixed order.
+
+    Empty fields are left out. That hides the fields which newer Pythons add, such as `type_params`,
+    since they are empty in any source that older ones can run.
+    """
     if isinstance(node, ast.Constant):
         return [node.value]
     if isinstance(node, ast.JoinedStr):
@@ -44,6 +58,7 @@ def _fields(node: ast.AST) -> list[object]:
     for name, value in sorted(ast.iter_fields(node)):
         if value and name not in IGNORED_FIELDS:
             found.append(name)
+            # None has no word, but its position in a list matters, as in the keys of `{**a, b: c}`.
             found += [item or "" for item in value] if isinstance(value, list) else [value]
     return found
 
