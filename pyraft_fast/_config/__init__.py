@@ -1,1 +1,18 @@
-"""Settings, and the ways to give them: arguments, flags and files."""
+"""A node's settings, and the ways to give them.
+
+A setting can come from an argument of `RaftNode`, a flag, a file like redis.conf, or CONFIG SET. It
+must mean the same in all four, so each is declared once, with the rule that checks its value.
+
+    settings.py    those declarations, and the checks between settings; start reading here
+    flags.py       argument parsers that give advice on mistakes
+    address.py     addresses, node ids (`nid`) and member lists (`ensemble`)
+    passwords.py   passwords in files and environment variables
+    syntax.py      splits a file like redis.conf into *directives*, one for each line
+    files/         turns directives into settings, and finds a node's id in its folder
+
+Settings are read in the thread that makes the node. CONFIG SET later changes the same object, and
+the consensus process gets a copy when it starts.
+
+A bad value raises ConfigError, with a message that says what to do. Messages end up in logs, so
+they must not quote text that may hold a password, such as a URL or a stray word.
+"""

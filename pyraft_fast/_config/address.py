@@ -24,7 +24,7 @@ ASK_ADDRESS: Final = 0x8915  # SIOCGIFADDR of Linux
 PORT_TRIES_MAX: Final = 100
 BINDS_MAX: Final = 16  # as in Redis
 ANYWHERE: Final = frozenset({"0.0.0.0", "::"})  # valid for binding, but not as an address
-OPTIONAL: Final = "-"  # before an address to bind that this host may not have
+OPTIONAL: Final = "-"  # as in `--bind -::1`: skip this address if the host does not have it
 REDIS_PORT: Final = 6379
 # A password may contain commas, spaces and even an @, so it ends at the last @ before the next URL.
 CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!://).)*@", re.DOTALL)
@@ -110,6 +110,7 @@ def parse_binds(text: str) -> list[str]:
     """
     if may_hold_password(text):
         raise ConfigError("give only the hosts to listen on, not a URL")
+
     found: dict[str, str] = {}
     for entry in split_list(text):
         mark = OPTIONAL if entry.startswith(OPTIONAL) else ""
@@ -125,13 +126,19 @@ def parse_binds(text: str) -> list[str]:
         found.setdefault(host, mark + host)
     if len(found) > BINDS_MAX:
         raise ConfigError(f"a node listens on at most {BINDS_MAX} addresses")
+
+    # A port cannot be bound both on one address and on all of them. So we drop a host if the
+    # wildcard of its family is listed too: `127.0.0.1 0.0.0.0` becomes `0.0.0.0`.
     everywhere = {host: "::" if ":" in host else "0.0.0.0" for host in found.keys() - ANYWHERE}
-    # A port cannot be bound both on one address and on all of them.
     return [marked for host, marked in found.items() if everywhere.get(host) not in found]
 
 
 def main_host(binds: list[str], advertised: str) -> str:
-    """Choose the one of `binds` at which other nodes arrive when they dial `advertised`."""
+    """Choose the one of `binds` at which other nodes arrive when they dial `advertised`.
+
+    That is the advertised host itself, or else the wildcard of its family. Failing both, we prefer
+    a host that is loopback exactly if the advertised one is, and then one that is not optional.
+    """
     hosts = [
         address.removeprefix(OPTIONAL) for address in sorted(binds, key=lambda one: one[0] == "-")
     ]
@@ -172,7 +179,12 @@ def _reserve_ports(host: str) -> int:
 
 
 def _reserve_port(host: str, port: int) -> int:
-    """Leave a port in TIME_WAIT: for a minute a node can bind it, but nobody gets it by chance."""
+    """Reserve `port`, or any free one for 0, and return it. Raises OSError if it is taken.
+
+    If we merely closed the socket, another process could get the port before the node binds it. So
+    we connect to it and close the accepted end first, which leaves it in TIME_WAIT. For a minute
+    the kernel gives it to nobody by chance, but a node can bind it with SO_REUSEADDR.
+    """
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.socket(family) as listener:
         listener.bind((host, port))  # without SO_REUSEADDR, so it fails if the port is reserved
@@ -228,7 +240,7 @@ def _outward_host() -> str:
                 answer = fcntl.ioctl(asked.fileno(), ASK_ADDRESS, request)
             except OSError:  # no IPv4 address
                 continue
-            host = socket.inet_ntoa(answer[20:24])
+            host = socket.inet_ntoa(answer[20:24])  # `sin_addr` within `struct ifreq`
             if name == outward:
                 default = host
             elif not is_loopback(host):
@@ -237,11 +249,14 @@ def _outward_host() -> str:
 
 
 def _default_interface() -> str:
+    """Return the interface of the default route with the lowest metric, or ""."""
     try:
         with open(ROUTES, encoding="ascii") as file:
             routes = [line.split() for line in file.readlines()[1:]]
     except OSError:
         return ""
+
+    # The columns are 0: interface, 1: destination, 6: metric and 7: mask.
     ways = [(int(route[6]), route[0]) for route in routes if route[1] == route[7] == "00000000"]
     return min(ways, default=(0, ""))[1]
 

@@ -1,4 +1,9 @@
-"""An argument parser that answers a mistake with one line and a suggestion."""
+"""An argument parser that answers a mistake with one line and a suggestion.
+
+A node has dozens of flags, so argparse's usage text would bury the error. Many mistakes are typos
+or flags of redis-server, and for both we can say what to type instead. `FlagParser` does so for all
+commands. `NodeParser` adds a short `--help`. The flags themselves are declared in `settings`.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,7 @@ from pyraft_fast._config.settings import SETTINGS
 
 LOCAL_ADDRESS: Final = "127.0.0.1:5010"  # for commands that are given none
 FLAG: Final = re.compile(r"--[a-zA-Z-]{1,40}|-[a-zA-Z]|-log[a-z]*")
-LISTS: Final = ("-e", "--bind", "--group-seeds")
+LISTS: Final = ("-e", "--bind", "--group-seeds")  # the flags that take several values
 USUAL_FLAGS: Final = {
     "-a IP:PORT": "address for clients; other nodes use its port + 1",
     "-i ID": "the node's id",
@@ -33,7 +38,8 @@ _PORT: Final = "give the address with -a, as in -a 127.0.0.1:6379"
 _JOIN: Final = "nodes elect their leader; join a cluster with -e HOST:PORT"
 _LOG: Final = "every write is saved in the folder of --dir, so leave it out"
 _SERVICE: Final = "a node runs in the foreground; start it with systemd or another supervisor"
-# Advice for flags of redis-server. It is derived for those named like a setting in CONFIG.
+# Advice for flags of redis-server. Those are named as in CONFIG, so the first row can point from
+# each such name to our flag, as from `--appendfsync` to `--fsync`.
 REDIS_FLAGS: Final = {
     **{setting.config: f"use {setting.flag}" for setting in SETTINGS.values() if setting.config},
     **dict.fromkeys(("p", "port", "host", "unixsocket"), _PORT),
@@ -58,7 +64,10 @@ def suggestion(word: str, known: Iterable[str]) -> str:
 
 
 def join_lists(argv: Iterable[str]) -> list[str]:
-    """Make one argument of a list that was typed with spaces, as in `--bind 127.0.0.1 -::1`."""
+    """Make one argument of a list that was typed with spaces, as in `--bind 127.0.0.1 -::1`.
+
+    That becomes `--bind=127.0.0.1,-::1`. argparse would otherwise take `-::1` for a flag.
+    """
     words: list[str] = []
     for word in argv:
         flag, is_joined, _ = words[-1].partition("=") if words else ("", "", "")
@@ -92,6 +101,7 @@ class FlagParser(argparse.ArgumentParser):
             advice = self._advice.get(flag.lstrip("-"))
             hint = f"; {advice}" if advice else suggestion(flag, self._option_string_actions)
             return f"unknown flag {flag}{hint}"
+
         before = words[words.index(word) - 1] if word in words[1:] else ""
         action = self._option_string_actions.get(before)
         if action is not None and action.nargs == 0:  # as in Redis' `--tls-cluster yes`
@@ -116,10 +126,13 @@ class NodeParser(FlagParser):
 
 
 class _ShortHelp(argparse.Action):
+    """The action of `--help`: explain USUAL_FLAGS, and list only the names of the others."""
+
     def __call__(self, parser: Any, args: Any, value: Any, flag: Any = None) -> None:
         width = max(map(len, USUAL_FLAGS))
         lines = [parser.format_usage(), parser.description.rstrip(), "", "a node's usual flags:"]
         lines += [f"  {name:{width}}  {text}" for name, text in USUAL_FLAGS.items()]
+
         usual = {name.split()[0] for name in USUAL_FLAGS}
         others = [
             name
@@ -130,6 +143,7 @@ class _ShortHelp(argparse.Action):
         ]
         wrapped = textwrap.wrap(" ".join(others), HELP_COLUMNS - 4, break_on_hyphens=False)
         lines += [f"    {line}" for line in wrapped]
+
         sys.stdout.writelines(f"{line}\n" for line in lines)
         parser.exit()
 

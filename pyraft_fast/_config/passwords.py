@@ -24,7 +24,8 @@ ENCODINGS: Final = {
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-# What is left of UTF-16's mark after "$(cat file)": the shell drops only the zero bytes.
+# UTF-16's mark as it arrives through "$(cat file)". The shell drops only the zero bytes, and Python
+# decodes the mark's two bytes as surrogates.
 SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
 # A secret in base64 may begin with "//", so only "#" counts without a space after it.
 COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
@@ -101,6 +102,8 @@ def _encoding_of(data: bytes) -> str:
     for mark, encoding in ENCODINGS.items():
         if data.startswith(mark):
             return encoding
+
+    # Without a mark, ASCII text in UTF-16 shows by the zero in every other byte.
     if len(data) > 1 and not any(data[1::2]):
         return "utf-16-le"
     if len(data) > 1 and not any(data[::2]):

@@ -275,6 +275,7 @@ def _yes_no(value: object) -> bool:
 
 
 def _word(value: object) -> str:
+    """Format a switch for CONFIG GET."""
     return "yes" if value is True else "no"
 
 
@@ -318,7 +319,8 @@ class Setting(NamedTuple):
 def _setting(usage: str, *details: Any, default: object = None, **options: Any) -> Any:
     """Declare a field of `Settings`. `usage` is its flag and placeholder, as in "--dir FOLDER".
 
-    The other arguments are the remaining fields of `Setting`.
+    The other arguments are the remaining fields of `Setting`, in its order: the help text, the
+    rule, the name in CONFIG, and the function that formats the value there.
     """
     flag, _, value = usage.partition(" ")
     return field(default=default, metadata={"setting": Setting(flag, value, *details, **options)})
@@ -756,9 +758,11 @@ class Settings:
 
     # Internal
     load: str = field(default="", init=False)  # the backup that a new cluster starts from
-    config_file: str = field(default="", init=False)  # that the settings were read from
+    config_file: str = field(default="", init=False)  # the file that the settings came from
     alone_in_list: bool = field(default=False, init=False)  # -e listed only this node
-    hints: dict[str, str] = field(default_factory=dict, init=False)  # _commands/admin/parameters.py
+    # Values from CONFIG SET for parameters that only Redis has (`_commands.admin.parameters`).
+    hints: dict[str, str] = field(default_factory=dict, init=False)
+    # CONFIG SET calls this after it has changed some fields.
     on_change: Callable[[], None] = field(default_factory=lambda: _nothing, init=False)
     ring_bytes: int = field(default=RING_BYTES, init=False)
     segment_bytes: int = field(default=SEGMENT_BYTES, init=False)
@@ -766,13 +770,16 @@ class Settings:
     def __post_init__(self) -> None:
         if self.peer:
             raise ConfigError("peers are not nodes here; node.get_peers() has them")
+
+        # Pass each given value through its rule. Defaults are skipped, since rules refuse None.
         for name, setting in SETTINGS.items():
             value = getattr(self, name)
-            if value is not getattr(Settings, name, MISSING):  # the default, which may be None
+            if value is not getattr(Settings, name, MISSING):
                 try:
                     setattr(self, name, setting.read(value))
                 except ConfigError as error:
                     raise ConfigError(f"{name}: {error}") from None
+
         others = other_members(self.ensemble, self.nid, self.addr)
         self.alone_in_list = bool(self.ensemble) and not others
         self.ensemble = others
@@ -783,6 +790,7 @@ class Settings:
         self._check_together()
 
     def _check_together(self) -> None:
+        """Raise ConfigError for values that are valid by themselves, but do not fit together."""
         if len(self.others) > MEMBERS_MAX:
             raise ConfigError(f"a cluster has at most {MEMBERS_MAX} members; list fewer")
         if self.election_ms[0] <= 2 * self.heartbeat_ms:
@@ -836,7 +844,7 @@ class Settings:
 
     @property
     def backup(self) -> str:
-        """`load`, if it stands for a file of the user."""
+        """The file that a new cluster starts from, or "" if the user has named none."""
         return "" if self.load == INITIAL_VALUES else self.load
 
     @property
@@ -896,7 +904,10 @@ class Settings:
         return {**named, "bind": " ".join(self.binds), "port": str(self.port)}
 
     def for_consensus(self) -> dict[str, Any]:
-        """Return everything except the clients' password, for msgpack; see `from_serving`."""
+        """Return the values that are sent to the consensus process, without the clients' password.
+
+        That process rebuilds its settings from them with `from_serving`.
+        """
         names = [name for name, setting in SETTINGS.items() if not setting.secret]
         names += ["cluster_secret", "tls_key_file_pass", "load", "segment_bytes"]
         return {name: getattr(self, name) for name in names}
@@ -904,7 +915,7 @@ class Settings:
     @classmethod
     def from_serving(cls, given: Mapping[str, Any]) -> "Settings":
         """Rebuild and check the settings of a START frame. Raises ConfigError."""
-        own = {"load", "segment_bytes"} & set(given)
+        own = {"load", "segment_bytes"} & set(given)  # the constructor does not take these
         try:
             settings = cls(**{name: value for name, value in given.items() if name not in own})
         except TypeError as error:
@@ -915,7 +926,8 @@ class Settings:
 
 
 SETTINGS: Final[dict[str, Setting]] = {
-    # Type checkers would take `_setting` for a default, and these two have none.
+    # These two are required arguments. If they were declared with `= _setting(...)` like the
+    # others, type checkers would take them for optional.
     "nid": Setting(
         "-i",
         "ID",
@@ -935,6 +947,7 @@ SETTINGS: Final[dict[str, Setting]] = {
 
 
 def _one_password(text: str | None, file: str | None) -> str | None:
+    """Return the password that was given directly or in a file. Raises ConfigError for both."""
     if file is None:
         return text
     if text is not None:

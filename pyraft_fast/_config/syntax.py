@@ -17,7 +17,8 @@ from pyraft_fast.errors import ConfigError
 
 FILE_BYTES_MAX: Final = MIB
 FILES_MAX: Final = 256  # with all that are included
-# A word may end in a quoted part. Only double quotes know escapes, other than \'.
+# A word has a plain part (group 1), and may end in a part in double quotes (2) or single quotes
+# (3). Double quotes allow escapes such as \n and \x41. Single quotes allow only \'.
 WORD: Final = re.compile(
     r"""\s*([^\s"']*)(?:"((?:\\.|[^"\\])*)"|'((?:\\'|\\(?!')|[^'\\])*)')?(?:\s+|$)""", re.ASCII
 )
@@ -66,11 +67,13 @@ def read_directives(file: str) -> list[Directive]:
     count = 1
 
     def read(path: str, text: str, parents: list[str]) -> None:
+        """Add one file's directives. `parents` has the files being read, to detect a cycle."""
         nonlocal count
         for directive in _parse(path, text, _split):
             if directive.name != "include":
                 found.append(directive)
                 continue
+
             folder = next(
                 (directive.value() for directive in reversed(found) if directive.name == "dir"), ""
             )
@@ -99,10 +102,12 @@ def read_acl_file(file: str) -> list[Directive]:
 def _parse(
     file: str, text: str, split: Callable[[str, Directive], Iterator[str]]
 ) -> Iterator[Directive]:
+    """Yield a directive for each line that is neither blank nor a comment."""
     if "\0" in text:
         raise ConfigError(f"{file} is not a text file; to load data, use `pyraft-fast import`")
     for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
-        line = line.lstrip(BOM).strip(" \t\f\v\x1a")  # each part of a joined file may have a mark
+        # Files that were joined with `cat` may have a byte order mark on any line.
+        line = line.lstrip(BOM).strip(" \t\f\v\x1a")
         if not line.strip() or line.lstrip().startswith("#"):
             continue
         place = Directive("", [], file, number)
@@ -111,6 +116,7 @@ def _parse(
 
 
 def _split(line: str, place: Directive) -> Iterator[str]:
+    """Yield the words of a line, without their quotes and escapes. `place` is for errors."""
     at = 0
     while at < len(line):
         word = WORD.match(line, at)
@@ -125,6 +131,7 @@ def _split(line: str, place: Directive) -> Iterator[str]:
 
 
 def _split_plainly(line: str, place: Directive) -> Iterator[str]:
+    """Yield the words of a line in an ACL file, which are separated only by white space."""
     if INVISIBLE.search(line):
         raise place.error("the line has typographic spaces; type plain ones")
     yield from line.split()

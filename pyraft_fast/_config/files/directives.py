@@ -2,6 +2,10 @@
 
 Each flag has a directive. A later line overrides an earlier one, and flags override the file. Where
 the file is silent, Redis' defaults for `port`, `bind` and `protected-mode` apply.
+
+`read_configuration` gives the values from which the caller builds `Settings`. Three checks need
+those finished settings, so the caller runs them afterwards: `protect_peer_port`, `check_folder` and
+`warn_of_redis_data`.
 """
 
 from __future__ import annotations
@@ -37,13 +41,15 @@ SHORT_FLAGS: Final = {
     "-i": "node-id", "-a": "address", "-e": "members", "-o": "take-over-id", "-l": "load",
     "-loglevel": "loglevel", "-logfile": "logfile",
 }  # fmt: skip
-# directive -> the field of `Settings`, or the name of the parsed argument
+# The directives that a node understands. Each maps to its field of `Settings` or, if it has none,
+# to its own name.
 OWN: Final = {
     **{SHORT_FLAGS.get(setting.flag, setting.flag[2:]): name for name, setting in SETTINGS.items()},
     **{setting.config: name for name, setting in SETTINGS.items() if setting.config},
     **{name: name for name in ("load", "loglevel", "logfile", "port")},
     "tls-replication": "tls_cluster",
 }
+# The settings whose directives take several words.
 LISTS: Final = ("ensemble", "bind", "group_seeds", "output_limits", "tls_protocols")
 RESTRICTIONS: Final = ("user", "rename-command", "acl-pubsub-default")  # see `_commands.acl`
 # An unknown directive with one of these in its name may be meant to keep somebody out.
@@ -168,15 +174,19 @@ def _has_node_files(folder: str) -> bool:
 
 
 def _is_known(directive: Directive) -> bool:
-    """Whether Redis or Valkey has a directive that we lack. False if a newer release may have it.
+    """Classify a directive that is not ours. Return True if Redis or Valkey is known to have it.
 
-    Raises ConfigError for a misspelt one, and for one that is too risky to skip. A lone word may be
-    a password, so it is not quoted.
+    Return False if it may come from a newer release of theirs, so that a warning is enough. Raises
+    ConfigError if it looks misspelt, or may be meant to protect the server. Skipping `requirepas`,
+    for example, would leave the node open.
     """
     name = directive.name
+    # Many of Redis' directives are known only by a prefix, which a typo of ours may share.
     is_typo = difflib.get_close_matches(name, OWN, 1, TYPO_LIKENESS_MIN)
     if name in redis_only.IGNORED or (redis_only.is_known(name) and not is_typo):
         return True
+
+    # For a suggestion, undo the syntax of other formats, as in `--tls_port=6380`.
     word = re.split(r"[=:]", name.lstrip("-"))[0].replace("_", "-")
     is_name = directive.words and re.fullmatch(r"[a-z][a-z0-9-]{1,60}", name)
     may_be_new = is_name and "-" in name and not PROTECTIVE.search(name)
@@ -185,22 +195,29 @@ def _is_known(directive: Directive) -> bool:
         raise directive.error(f"unknown directive; did you mean `{close[0]} VALUE`?")
     if may_be_new:
         return False
+
+    # A lone word may be a password that has slipped onto its own line, so it is not quoted.
     shown = f"unknown directive {name}" if is_name else "this is not a directive"
     raise directive.error(f"{shown}; each line is `NAME VALUE`, or a comment after #")
 
 
 def _read(directive: Directive, name: str, folder: str) -> Any:
-    """Check a directive's value by the rule of its flag."""
+    """Return a directive's value for the setting `name`, checked by the rule of its flag.
+
+    `folder` is the file's `dir`, where relative paths are looked up first. Raises ConfigError.
+    """
     if name in LISTS and any(word.startswith("#") for word in directive.words):
         raise directive.error("put comments on lines of their own")
     text = " ".join(directive.words) if name in LISTS else directive.value()
+
     setting = SETTINGS.get(name)
     if name == "logfile" and text in STANDARD_OUTPUT:
         return None
     if not text and (getattr(Settings, name, "") is None or name == "tls_protocols"):
-        return getattr(Settings, name)  # as in `requirepass ""`
+        return getattr(Settings, name)  # an empty value means the default, as in `requirepass ""`
     if name == "load" or (setting is not None and setting.value == "FILE"):
         text = text and directive.locate(text, folder)
+
     rules: dict[str, Callable[[str], Any]] = {
         "port": number(0, 65534, "a port"),
         "loglevel": one_of(*log_level.LEVELS),
@@ -208,21 +225,27 @@ def _read(directive: Directive, name: str, folder: str) -> Any:
     try:
         if setting is None:
             return rules.get(name, str)(text)
-        if not setting.value:
+        if not setting.value:  # the flag is a switch
             return one_of("yes", "no")(text) == "yes"
         value = setting.read(text)
     except ConfigError as error:
         raise directive.error(f"{directive.name}: {error}") from None
-    return text if name == "ensemble" else value  # as with the flag
+    return text if name == "ensemble" else value  # the caller parses members, as it does for -e
 
 
 def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
-    """Make the node's address from `bind` and `port`, unless one is given."""
+    """Make the node's address from `bind` and `port`, unless one is given.
+
+    Redis only needs to know where to listen. A node also needs one address to tell other nodes and
+    clients. Raises ConfigError if `port` contradicts a given address.
+    """
     values = found.values
     port = values.pop("port", None)
     given = {**values, **flags}
     address = parse_address(given["addr"]) if given.get("addr") else None
-    if port == 0:  # only TLS
+
+    # In Redis, `port 0` turns off plain TCP. Here, the TLS port then becomes the node's own port.
+    if port == 0:
         port = given.get("tls_port")
         if not port:
             raise found.lines["port"].error("port 0 needs a tls-port, since a node listens on TCP")
@@ -234,6 +257,9 @@ def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
         if port not in (None, address.port) and "addr" not in flags:
             raise found.lines["port"].error(f"the address has another port, {address.port}")
         return
+
+    # Advertise a host that is not optional, and if possible not loopback. For a wildcard, we leave
+    # the host empty, and `read_address` fills in this machine's outward address.
     binds = (given.get("bind") or values.setdefault("bind", "0.0.0.0 -::")).split()
     hosts = [address for address in binds if not address.startswith(OPTIONAL)] or [binds[0][1:]]
     host = min(hosts, key=is_loopback)
@@ -242,6 +268,7 @@ def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
 
 
 def _name_ignored(found: Configuration) -> None:
+    """Add warnings for the directives that are ignored, and for one that weakens durability."""
     ignored = sorted({other.name for other in found.others})
     advised = [
         name
@@ -275,6 +302,7 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
         or not (has_login or has_tls or is_fenced)
     ):
         return None
+
     port = settings.port + 1
     has_groups = settings.group_count > 1 or settings.group_number is not None
     if settings.ensemble or settings.alone_in_list or has_groups:
@@ -290,7 +318,11 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
 
 
 def check_folder(found: Configuration, settings: Settings) -> None:
-    """Raise ConfigError if the node is empty only because of the working directory."""
+    """Raise ConfigError if the node is empty only because of the working directory.
+
+    Suppose /srv/node.conf says `dir data`, and the node has always been started in /srv. Started
+    from /root, it would find nothing in /root/data, and begin without its data.
+    """
     folder = found.lines["folder"].value() if "folder" in found.lines else "."
     beside = os.path.abspath(os.path.join(os.path.dirname(found.file), folder))
     if os.path.abspath(folder) == settings.folder and (

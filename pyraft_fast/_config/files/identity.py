@@ -24,6 +24,8 @@ NIDS_SHOWN: Final = 8
 def choose_nid(default: str, addr: str, folder: str, ensemble: Mapping[str, str]) -> str:
     """Return the id of the folder's data, or `default` for a new node.
 
+    `addr` is this node's address, and `ensemble` its member list from `-e`.
+
     Raises ConfigError if several nodes have data there, and this one would serve none of them.
     """
     try:
@@ -33,17 +35,22 @@ def choose_nid(default: str, addr: str, folder: str, ensemble: Mapping[str, str]
     found = sorted({*names.nids(files), *names.restored_nids(files)})
     if not found or default in found:
         return default
+
     others = [(nid, at) for nid, at in listed_members(ensemble) if at != addr]
     if len(found) > 1:
-        if others:  # it gets its data from them
+        if others:  # a new node that joins a cluster, and gets its data from there
             return default
         raise ConfigError(
             f"{folder} has the data of the nodes {', '.join(found[:NIDS_SHOWN])}; say which one "
             "this is with -i or `node-id`, or give a new node another id or an empty folder"
         )
+
+    # The folder has one node's data. They are ours, unless that node is a neighbour in pyraft's
+    # style: we list it as another member, or it is running while we join a cluster.
     (nid,) = found
     is_listed = any(nid == other or _plain(nid) == _plain(at) for other, at in others)
-    # A node with a socket runs in a web server, and we may be another of its workers.
+    # A running node with a Unix socket is no neighbour. It is shared by the workers of a web
+    # server, and we may be one of them, so we need the same id.
     is_running = others and names.socket_name(nid) not in files and is_in_use(folder, nid)
     return default if is_listed or is_running else nid
 

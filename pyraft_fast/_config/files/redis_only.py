@@ -57,6 +57,7 @@ REFUSED: Final = {
     "tls-ciphersuites": "Python offers all suites of TLS 1.3; remove the line to accept that",
 }
 HARMLESS: Final = ("", "no one", "off")
+# The suites of TLS 1.3 that Python always offers. A line that allows all of them restricts nothing.
 SUITES: Final = {"tls_aes_128_gcm_sha256", "tls_aes_256_gcm_sha384", "tls_chacha20_poly1305_sha256"}
 
 
