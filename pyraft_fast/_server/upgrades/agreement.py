@@ -90,28 +90,36 @@ class _Body(Struct, array_like=True):
 
 
 def encode(program: Program) -> bytes:
-    """A program as a note for other nodes."""
+    """Encode an announcement as a note, with the fields of `_Body`.
+
+    Older releases expect exactly three fields for each version, but ignore extra fields at the end
+    of the note. So each further field travels there, as a list with one value for each version.
+    """
     offers = {
-        name: [list(meaning[:3]) for meaning in offer] for name, offer in program.offers.items()
+        name: [[meaning.version, meaning.code, meaning.stated] for meaning in offer]
+        for name, offer in program.offers.items()
     }
     machines = {
         name: [[version, *offer] for version, offer in known.items()]
         for name, known in program.machines.items()
     }
-    reaches = [meaning.reach for offer in program.offers.values() for meaning in offer]
-    fields: list[object] = [program.level, program.shift_ms, offers, *program.memory]
-    fields += [machines, reaches]
-    layouts = [[*meaning.layout] or None for offer in program.offers.values() for meaning in offer]
-    sources = [meaning.source for offer in program.offers.values() for meaning in offer]
-    named = [meaning.named_source for offer in program.offers.values() for meaning in offer]
-    optional: list[list[Any]] = [[*program.unheard], layouts, sources, named]
+    versions = [meaning for offer in program.offers.values() for meaning in offer]
+    reaches = [meaning.reach for meaning in versions]
+    fields = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
+    optional: list[Any] = [
+        [*program.unheard],
+        [[*meaning.layout] or None for meaning in versions],
+        [meaning.source for meaning in versions],
+        [meaning.named_source for meaning in versions],
+    ]
+
+    # A list of zeros means the same as an empty or missing one, and may not fit into the note.
     if program.started_ms or program.processor:
-        # A list of zeros means the same as an empty one, and may not fit into the note.
-        lists = [values if any(values) else [] for values in optional]
-        fields += [*lists, program.started_ms, program.processor]
-        return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
-    while optional and not any(optional[-1]):
-        optional.pop()
+        optional = [values if any(values) else [] for values in optional]
+        optional += [program.started_ms, program.processor]
+    else:
+        while optional and not any(optional[-1]):
+            optional.pop()
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields, *optional])
 
 
@@ -259,30 +267,40 @@ def _is_from_level_8(meaning: Meaning) -> bool:
 def agree(
     now: Commands, programs: Mapping[str, Offers], silent: Lacking, me: str
 ) -> dict[str, Meaning | Lacking]:
-    """The next agreement's commands, given the current ones and the active nodes' programs.
+    """Return the next agreement's commands, given those of `now` and the active nodes' offers.
 
     No new command or version is allowed until the `silent` nodes have reported.
     """
-    names = {name for program in programs.values() for name in program}
-    found: dict[str, Meaning | Lacking] = {}
-    for name in sorted(names | now.keys()):
-        meaning = now.get(name)
-        if name not in names:
-            if silent and meaning is not None:
-                found[name] = meaning
-            continue  # no program has it any more
-        offers = {nid: program.get(name, ()) for nid, program in programs.items()}
-        best = common(offers, me)
-        is_kept = isinstance(meaning, Meaning) and all(
-            can(offer, meaning) for offer in offers.values()
-        )
-        if isinstance(meaning, Meaning) and isinstance(best, Meaning) and is_kept:
-            found[name] = meaning if silent or _is_settled(meaning, best, offers) else best
-        elif isinstance(meaning, Meaning) and is_kept and _is_from_level_8(meaning):
-            found[name] = meaning  # the rise of the level must not end a command that works
-        elif isinstance(best, Meaning) and silent:
-            if meaning is not None:
-                found[name] = silent
-        else:
-            found[name] = best
-    return found
+    offered_names = {name for program in programs.values() for name in program}
+    commands: dict[str, Meaning | Lacking] = {}
+    for name in sorted(offered_names | now.keys()):
+        if name in offered_names:
+            offers = {nid: program.get(name, ()) for nid, program in programs.items()}
+            chosen = _next_version(now.get(name), offers, silent, me)
+            if chosen is not None:
+                commands[name] = chosen
+        elif silent:  # one of them may still have it; otherwise it is dropped
+            commands[name] = now[name]
+    return commands
+
+
+def _next_version(
+    current: Meaning | Lacking | None,
+    offers: Mapping[str, tuple[Meaning, ...]],
+    silent: Lacking,
+    me: str,
+) -> Meaning | Lacking | None:
+    """Decide on one command, given its `offers` by node. None means that it is not listed."""
+    best = common(offers, me)
+    if isinstance(current, Meaning) and all(can(offer, current) for offer in offers.values()):
+        if isinstance(best, Meaning):
+            return current if silent or _is_settled(current, best, offers) else best
+        if _is_from_level_8(current):
+            # The nodes differ only by the more exact fingerprints of a higher level. Raising the
+            # level must not refuse a command that has worked so far.
+            return current
+
+    if isinstance(best, Meaning) and silent:
+        # The active nodes could switch to `best`, but the silent ones may lack it.
+        return None if current is None else silent
+    return best

@@ -144,30 +144,39 @@ class ApplyStall:
         return waited_seconds > TRIAL_SECONDS or not self._versions.has_others
 
     def _check(self) -> None:
+        """Try the ways out of a stall, in the order at the top of this module. This polls."""
         error = self.error
         if error is None:
             return
         self._timer = self._loop.call_later(POLL_SECONDS, self._check)
+
+        # Once a fetch has begun, entries have been skipped, so we cannot simply continue.
         self._versions.refresh()
         is_known = error.name not in self._versions.foreign and not error.is_begun
         if is_known and not self.is_fetching:
             self.end()
             self._on_known()
             return
-        waited = self._loop.time() - self._since
-        if self._is_trial_due(error, waited):
+
+        # The delays give the program time to add the handler. That cannot help a begun entry.
+        waited_seconds = self._loop.time() - self._since
+        if self._is_trial_due(error, waited_seconds):
             self._versions.begin_trial()
-        elif not self._versions.has_others:
-            if self.may_take_new_code(error):
-                self._versions.is_lenient = True
-                self._versions.find_foreign()
-            elif waited > ALONE_SECONDS or error.is_begun:
-                self.end()
-                advice = f"{error.cure}. {ACCEPT}"
-                if is_under_dev():
-                    advice = dev_advice(
-                        error.is_applied or error.name in self._versions.mine.offers
-                    )
-                self._state.fail(f"{error}. {advice}", 1)
-        elif waited > OTHERS_SECONDS or error.is_begun:
-            self._find_data(error)
+        elif self._versions.has_others:
+            if waited_seconds > OTHERS_SECONDS or error.is_begun:
+                self._find_data(error)
+        elif self.may_take_new_code(error):
+            self._versions.is_lenient = True
+            self._versions.find_foreign()
+        elif waited_seconds > ALONE_SECONDS or error.is_begun:
+            self._give_up(error)
+
+    def _give_up(self, error: CannotApply) -> None:
+        """Stop a single node, with advice for its operator."""
+        self.end()
+        if is_under_dev():
+            can_go_on = error.is_applied or error.name in self._versions.mine.offers
+            advice = dev_advice(can_go_on)
+        else:
+            advice = f"{error.cure}. {ACCEPT}"
+        self._state.fail(f"{error}. {advice}", 1)

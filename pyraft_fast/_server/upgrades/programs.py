@@ -11,7 +11,7 @@ If an entry needs a version that is not among them, applying it raises `CannotAp
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
@@ -73,6 +73,11 @@ def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> 
         "program does not have it, or with other code"
     )
     return CannotApply(text, index, name, is_begun)
+
+
+def has_command(keys: Iterable[str], name: str) -> bool:
+    """Whether these keys include a command in any worker: "pay" or "1:pay" for the name "pay"."""
+    return any(f":{key}".endswith(f":{name}") for key in keys)
 
 
 def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
@@ -148,10 +153,10 @@ class Functions:
             for spec in worker.table.own_specs():
                 if spec.logged:
                     key = key_of(worker_offset, spec.name)
-                    offers[key] = self._take(key, spec)
+                    offers[key] = self._register(key, spec)
         return offers
 
-    def _take(self, key: str, spec: CommandSpec) -> tuple[Meaning, ...]:
+    def _register(self, key: str, spec: CommandSpec) -> tuple[Meaning, ...]:
         """Record a command's current function, and return all its versions, preferred first."""
         function = spec.function
         known = self._known.setdefault(key, [])

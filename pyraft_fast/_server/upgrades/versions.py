@@ -306,7 +306,7 @@ class Versions:
         self.find_foreign()
         if self._leads:
             self.loop.call_soon(self._follow_up)
-        self._count_databases()
+        self._propose_database_count()
         self.owner.agreement_changed()
 
     def _examine_machines(self) -> NodeOffers:
@@ -314,7 +314,23 @@ class Versions:
             return self.machines.examine()
 
     def find_foreign(self) -> None:
-        """Recompute `foreign` after a change to the program or the agreement."""
+        """Recompute `foreign` after a change to the program or the agreement.
+
+        The same changes can affect which classes fit the stored machines, so it checks those too.
+        """
+        self._update_machines()
+
+        had_foreign = bool(self.foreign)
+        self.foreign.clear()  # in place, because the applier holds a reference
+        for key, meaning in self._in_force().items():
+            if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
+                self.foreign[key] = meaning
+                self._warn_if_edited(key, meaning)
+        if had_foreign != bool(self.foreign):
+            self.owner.update_loading()
+
+    def _update_machines(self) -> None:
+        """Compare our classes with the stored machines, and announce any change."""
         machines = self._examine_machines()
         if machines != self.mine.machines:
             self.mine = self.mine._replace(machines=machines)
@@ -323,21 +339,16 @@ class Versions:
         for warning in self.machines.warnings():
             self._warn(warning)
 
-        before = bool(self.foreign)
-        self.foreign.clear()  # in place, because the applier holds a reference
-        for key, meaning in self._in_force().items():
-            if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
-                self.foreign[key] = meaning
-                versions = [meaning.version for meaning in self.mine.offers.get(key, ())]
-                may_run = is_under_dev() or self.may_be_unchanged(key)
-                if meaning.version in versions and self._fits(key, meaning) and not may_run:
-                    self._warn(
-                        f"handler {key!r} has changed since the log was written, but still has "
-                        f"version {meaning.version}: its logged commands will not run with the new "
-                        "code; if it changes the data differently, give it a new version"
-                    )
-        if before != bool(self.foreign):
-            self.owner.update_loading()
+    def _warn_if_edited(self, key: str, agreed: Meaning) -> None:
+        """Warn if a handler is foreign because it was edited without a new version number."""
+        numbers = [offered.version for offered in self.mine.offers.get(key, ())]
+        may_run = is_under_dev() or self.may_be_unchanged(key)
+        if agreed.version in numbers and self._fits(key, agreed) and not may_run:
+            self._warn(
+                f"handler {key!r} has changed since the log was written, but still has "
+                f"version {agreed.version}: its logged commands will not run with the new "
+                "code; if it changes the data differently, give it a new version"
+            )
 
     def _in_force(self) -> Mapping[str, Meaning | Lacking]:
         return self.host.store.agreement.commands
@@ -435,11 +446,11 @@ class Versions:
         if before is UNREPORTED or has_other_classes or self.host.nid in program.unheard:
             self.announce()  # it may have just started, and be waiting for our note
         if has_other_classes or (before.level, before.offers) != (program.level, program.offers):
-            self._compare(nid, program)
+            self._warn_of_other_code(nid, program)
             self._follow_up()
         return True
 
-    def _compare(self, nid: str, program: Program) -> None:
+    def _warn_of_other_code(self, nid: str, program: Program) -> None:
         """Warn about different code under the same stated version, which nothing else checks."""
         for name, offer in program.offers.items():
             if self.machines.machine_of(name):
@@ -472,7 +483,7 @@ class Versions:
             self._warned.add(text)
             self.host.log_warn(text)
 
-    def _counted(self) -> tuple[dict[str, Program], Lacking]:
+    def _active_programs(self) -> tuple[dict[str, Program], Lacking]:
         """The programs of the active nodes, and the nodes that we are still waiting for."""
         programs, silent = self.peers.active(self.host.store.level)
         return {self.host.nid: self.mine, **programs}, silent
@@ -488,7 +499,7 @@ class Versions:
             self._proposed = (-1, 0.0)
         if self._unheard():  # the note from this node's start may have found no link yet
             self.announce()
-        self._look_again()
+        self._recheck_machines()
         self._follow_up()
 
     def caught_up_changed(self) -> None:
@@ -498,10 +509,10 @@ class Versions:
         pass on a node that cannot read its data.
         """
         if self.is_current:
-            self._look_again()
+            self._recheck_machines()
         self.consider()
 
-    def _look_again(self) -> None:
+    def _recheck_machines(self) -> None:
         """Check again whether our classes fit the data, unless a snapshot is only half loaded.
 
         New entries may have filled a field that one of them cannot read.
@@ -516,12 +527,12 @@ class Versions:
 
     def tick(self) -> None:
         """Do the periodic work, about once a second."""
-        self._look_again()
+        self._recheck_machines()
         self.announce()
         self._follow_up()
-        self._count_databases()
+        self._propose_database_count()
 
-    def _count_databases(self) -> None:
+    def _propose_database_count(self) -> None:
         """As leader, replicate the configured number of databases, which all nodes must share."""
         store = self.host.store
         differs = store.databases.count != self.databases
@@ -529,21 +540,28 @@ class Versions:
             self.owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
-        """As leader, propose a new agreement if the nodes' programs call for one.
-
-        A leader of the release before stays at an old level, so its followers raise that. They also
-        repeat their own requests for a level, since a command that was admitted asks only once.
-        """
+        """Propose a new agreement if the nodes' programs call for one, and that is our job."""
         self._warn_conflicts()
         self.rollout.share(self.mine.machines, self.is_current)
+
         agreement = self.host.store.agreement
-        is_due = self._proposed[0] != agreement.index or self.loop.time() >= self._proposed[1]
-        has_majority = 2 * len(self._counted()[0]) > len(self.peers.members) + 1
-        is_ours = self._leads or (has_majority and self._asked_level > agreement.level)
-        if agreement.level < LEVEL_MIN:  # as it also seems to be while the data are loaded
-            is_ours = self.is_current and (self._leads or not self.is_known(LEVEL))
-        if is_due and is_ours:
+        replaced_index, retry_at = self._proposed
+        is_in_flight = replaced_index == agreement.index and self.loop.time() < retry_at
+        if not is_in_flight and self._should_propose(agreement):
             self._offer_next(agreement)
+
+    def _should_propose(self, agreement: Agreement) -> bool:
+        """Whether this node proposes agreements. The leader does, and in two cases a follower."""
+        if agreement.level < LEVEL_MIN:
+            # A leader with an older release would stay at this level, where we take no writes. We
+            # must have caught up, because the level also looks this low while the data are loaded.
+            return self.is_current and (self._leads or not self.is_known(LEVEL))
+
+        # A command that needs a higher level asks only once, when it is admitted. The leader
+        # does not know of that, so the follower repeats its own proposal.
+        active, _ = self._active_programs()
+        has_majority = 2 * len(active) > len(self.peers.members) + 1
+        return self._leads or (has_majority and self._asked_level > agreement.level)
 
     def _offer_next(self, agreement: Agreement) -> None:
         if (changed := self._next(agreement)) is not None:
@@ -556,9 +574,10 @@ class Versions:
 
         # Go no higher than needed, so that nodes can return to their previous release.
         level = max(agreement.level, LEVEL_MIN)
-        higher = range(level + 1, (LEVEL if self._is_young else self._asked_level) + 1)
+        wanted_level = LEVEL if self._is_young else self._asked_level
+        higher = range(level + 1, wanted_level + 1)
         level = max(filter(self.is_known, higher), default=level)
-        return next_agreement(agreement, level, *self._counted(), self.host.nid)
+        return next_agreement(agreement, level, *self._active_programs(), self.host.nid)
 
     def why_too_old(self) -> str:
         """Why a cluster that is below `LEVEL_MIN` cannot rise to it yet, or ""."""
@@ -594,7 +613,7 @@ class Versions:
 
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         """Return the classes of each active node. An awaited node is listed with none."""
-        counted, silent = self._counted()
+        counted, silent = self._active_programs()
         return {nid: counted.get(nid, UNREPORTED).machines for nid in (*counted, *silent)}
 
     def propose(self, words: list[Any]) -> None:
@@ -634,7 +653,7 @@ class Versions:
         """The versions of a handler that every active node declares with `@version`."""
         by_node = [
             {meaning.version for meaning in program.offers.get(key, ()) if meaning.stated}
-            for program in self._counted()[0].values()
+            for program in self._active_programs()[0].values()
         ]
         return sorted(set.intersection(*by_node))
 
@@ -654,7 +673,7 @@ class Versions:
         if agreement.level < LEVEL_MIN:
             return function  # it waits behind the agreement that raises the level
         if self.machines.machine_of(key):
-            return self._computed(key, function)
+            return self._dispatch_to_machine(key, function)
 
         # Our preferred version may not be agreed yet, as when the program has just added the
         # handler. If the next agreement allows the command, we put that into the log ahead of it.
@@ -666,9 +685,9 @@ class Versions:
                 meaning = changed.commands[key]
         if isinstance(meaning, Meaning):
             return self._functions.find(key, meaning) or refusal(name, [self.host.nid])
-        return refusal(name, meaning or self._without(key))
+        return refusal(name, meaning or self._nodes_without(key))
 
-    def _computed(self, key: str, newest: Function) -> Function | RaftException:
+    def _dispatch_to_machine(self, key: str, newest: Function) -> Function | RaftException:
         """Like `dispatch`, for a machine's write, which the leader's write pipeline will run."""
         if not self.peers.members and self.machines.is_due:
             return newest  # the migration goes into the log first
@@ -702,18 +721,18 @@ class Versions:
         self._asked_level = max(self._asked_level, level)
         self.consider()
 
-    def _without(self, key: str) -> list[str]:
+    def _nodes_without(self, key: str) -> list[str]:
         """The nodes that are not known to have a command."""
-        counted, silent = self._counted()
+        counted, silent = self._active_programs()
         return [*silent, *(nid for nid, program in counted.items() if key not in program.offers)]
 
     def elsewhere(self, target: int, name: str) -> RaftException | None:
         """The error for a name that this node does not have, if others do."""
         self.refresh()
         key = key_of(target, name.lower())
-        counted, _ = self._counted()
+        counted, _ = self._active_programs()
         if any(key in program.offers for program in counted.values()):
-            return refusal(name.lower(), self._without(key))
+            return refusal(name.lower(), self._nodes_without(key))
         return None
 
     def logged(self, target: int, name: str, own: Function | None) -> Function | None:
@@ -770,7 +789,7 @@ class Versions:
         agreement = self.host.store.agreement
         if agreement.level < LEVEL_MIN or self.machines.is_due:
             return True
-        silent = set(self._counted()[1])
+        silent = set(self._active_programs()[1])
         keys = [key for key in self.mine.offers if not self.machines.machine_of(key)]
         known = [agreement.commands.get(key, ()) for key in keys]
         return any(
