@@ -20,12 +20,12 @@ BUGS = {
         "_server.digests.judge:PeerDigests.differ", "min(self.differs or index, index)", "0",
     ),
     "a replay is not compared": (
-        "_server.digests.outcomes:OutcomeLog.check", "before is not None and must_record", "0",
+        "_server.digests.outcomes:OutcomeLog._check_replayed", "recorded != (machines, keys)", "0",
     ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "= self._culprit()", '= ""'),
     "lost data are waited for": (f"{_RELOAD}_choose", "and isinstance(error, Overruled)", "and 0"),
-    "the advice names no command": (f"{_RELOAD}_choose", "if best.rank and", "if False and"),
+    "the advice names no command": (f"{_RELOAD}_advise", "if can_go_on and", "if False and"),
 }  # fmt: skip
 
 

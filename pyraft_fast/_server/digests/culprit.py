@@ -62,25 +62,34 @@ class CulpritSearch:
         self._send_note(nid, encode(DigestReply(ask.low, ask.high, pairs, commands)))
 
     def receive(self, nid: str, reply: DigestReply) -> None:
-        """Narrow the search down."""
+        """Narrow the search down with a reply, and ask the next question if there is one."""
         mine = self._track.between(reply.low, reply.high, ENTRIES_MAX)
         index = first_difference(mine, reply.pairs)
         if not index:
-            if len(reply.pairs) == PAIRS_MAX:
+            if len(reply.pairs) == PAIRS_MAX:  # the reply was full, so ask for the rest
                 self._ask(nid, reply.pairs[-1][0] + 1, reply.high)
-        elif index <= (self.index or index) and not (index == self.index and self.names):
-            self.index, self.names = index, []
-            if reply.low != reply.high:
-                self._ask(nid, index, index)
-            elif (details := self._track.details(index)) and (theirs := set(reply.commands)):
-                self.names = [
-                    name for name, digest in zip(*details, strict=True) if digest not in theirs
-                ]
+            return
+
+        # Several nodes may reply, and questions are repeated. The earliest difference wins.
+        is_earliest = not self.index or index < self.index
+        lacks_names = index == self.index and not self.names
+        if not (is_earliest or lacks_names):
+            return
+
+        self.index, self.names = index, []
+        if reply.low != reply.high:
+            self._ask(nid, index, index)
+        elif (details := self._track.details(index)) and reply.commands:
+            theirs = set(reply.commands)
+            commands = zip(details.names, details.digests, strict=True)
+            self.names = [name for name, digest in commands if digest not in theirs]
 
     def describe(self, peers: list[PeerDigests]) -> str:
         """Say where these nodes began to differ, as exactly as it is known."""
         if self.names:
             return f"in entry {self.index}, {self.names[0]!r} had a different result"
+
+        # The search has not found the command. Name all that ran in the remaining range.
         high = self.index or min(peer.differs for peer in peers)
         low = self.index or min(high, *(peer.agreed + 1 for peer in peers))
         where = f"entry {high}" if low == high else f"entries {low} to {high}"

@@ -26,7 +26,7 @@ from pyraft_fast._server.digests.judge import (
     decode,
     encode,
 )
-from pyraft_fast._server.digests.marker import mark_diverged, way_on
+from pyraft_fast._server.digests.marker import mark_diverged, restart_advice
 from pyraft_fast._server.digests.peers import Peers
 from pyraft_fast._server.digests.running_digest import ALL, Track
 from pyraft_fast._server.host import Host
@@ -96,7 +96,7 @@ class Guard:
         self._folder, self._disk = settings.folder, disk
         self._reported_at = 0.0  # the loop's time at our last report
         self._will_report = False
-        self._judged = 0  # the index at the last `turn`
+        self._compared_index = 0  # the index at the last `turn`
         self._warned: set[str] = set()  # the differing nodes that we have logged
         self._awaited = 0  # the entry up to which a majority must agree before clients are served
         self._has_dropped = False  # `on_wrong` has been called during this hold
@@ -112,8 +112,8 @@ class Guard:
     def turn(self) -> None:
         """Compare and report newly applied entries, before any reply is sent."""
         track, judge = self.track, self.judge
-        if track.every and track.index != self._judged and not self._state.is_halted:
-            self._judged = track.index
+        if track.every and track.index != self._compared_index and not self._state.is_halted:
+            self._compared_index = track.index
             waited = judge.waits
             if waited:
                 judge.applied()
@@ -149,8 +149,9 @@ class Guard:
         if not self._state.is_halted:
             self._send_report()
             self._release_if_confirmed()  # a sole voter gets no report that would do it
-        for nid, peer in self.judge.differing().items() if not self.search.names else ():
-            self.search.begin(nid, peer)
+        if not self.search.names:
+            for nid, peer in self.judge.differing().items():
+                self.search.begin(nid, peer)
 
     def _send_report(self) -> None:
         self._reported_at = self._loop.time()
@@ -204,8 +205,10 @@ class Guard:
             self.holder.release()
 
     def _release_if_confirmed(self) -> None:
-        judge, is_held = self.judge, self.is_undecided and not self._state.is_partial()
-        if is_held and judge.agreed() >= self._awaited and not judge.is_undecided():
+        """End a `hold` if a majority has confirmed the data, and no newer difference is open."""
+        if not self.is_undecided or self._state.is_partial():
+            return
+        if self.judge.agreed() >= self._awaited and not self.judge.is_undecided():
             self.is_undecided = self._has_dropped = False
             self._host.log_info("a majority has confirmed this node's data; serving clients again")
             self._on_hold_changed()
@@ -245,7 +248,7 @@ class Guard:
         """
 
         def stop() -> None:
-            advice = way_on(self._folder, self._host.nid)
+            advice = restart_advice(self._folder, self._host.nid)
             reason = f"this node's {text}: {describe()}. {CURE}. {advice}"
             self._state.fail(reason, EXIT_DIVERGED)
 

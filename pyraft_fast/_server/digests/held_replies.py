@@ -16,7 +16,7 @@ from pyraft_fast._base.limits import OUTPUT_BYTES_MAX
 from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast.errors import Uncertain
 
-LAPSED: Final = (
+UNCONFIRMED: Final = (
     "no majority confirmed in time that it has the same data (--digests all); the command may "
     "have been executed"
 )
@@ -78,7 +78,7 @@ class HeldReplies:
         if not self._held and self._agreed() >= due:
             return False
         if self._nbytes + nbytes > OUTPUT_BYTES_MAX:
-            receiver.lapse(Uncertain(LAPSED))
+            receiver.lapse(Uncertain(UNCONFIRMED))
             return True
         self._nbytes += nbytes
         deadline = self._loop.time() + ANSWER_SECONDS
@@ -103,14 +103,14 @@ class HeldReplies:
         if now < self._released_at + ANSWER_SECONDS:
             return
         while self._held and self._held[0].deadline <= now:
-            self._lapse_first()
+            self._drop_first()
 
     def drop(self) -> None:
         """Drop all held replies, and tell their recipients that the outcome is unknown."""
         while self._held:
-            self._lapse_first()
+            self._drop_first()
 
-    def _lapse_first(self) -> None:
+    def _drop_first(self) -> None:
         first = self._held.popleft()
         self._nbytes -= first.nbytes
-        first.receiver.lapse(Uncertain(LAPSED))
+        first.receiver.lapse(Uncertain(UNCONFIRMED))

@@ -200,7 +200,7 @@ class Judge:
             if self._incarnations.get(nid) != incarnations.get(nid):
                 del self._peers[nid]
         self._incarnations = incarnations
-        self._check()
+        self._update_flags()
 
     def forget(self) -> None:
         """Drop all differences, and ignore reports about the entries before the current one."""
@@ -209,7 +209,7 @@ class Judge:
             peer.differs = 0
             peer.bases.clear()
 
-    def _check(self) -> None:
+    def _update_flags(self) -> None:
         """Recompute `waits` and `is_asked_for_all`, which are read too often to be properties."""
         peers = self._peers.values()
         self.waits = any(peer.early or peer.waiting for peer in peers)
@@ -242,7 +242,7 @@ class Judge:
             self._compare_sums(peer, report)
         elif len(peer.waiting) < WAITING_MAX:
             peer.waiting.append(report._replace(pairs=[]))
-        self._check()
+        self._update_flags()
 
     def applied(self) -> None:
         """Compare newly applied entries with the reports that arrived early."""
@@ -255,7 +255,7 @@ class Judge:
                 peer.waiting = [report for report in peer.waiting if report.index > index]
                 for report in due:
                     self._compare_sums(peer, report)
-        self._check()
+        self._update_flags()
 
     def _compare(self, peer: PeerDigests, index: int, digest: int) -> None:
         mine = self._track.digest_of(index)

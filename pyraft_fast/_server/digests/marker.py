@@ -30,10 +30,10 @@ def refuse_diverged(folder: str, nid: str) -> None:
         return
     except OSError as error:
         raise StartError(f"cannot read {path}: {error.strerror}") from None
-    raise StartError(f"node {nid} was stopped because its {why}. {way_on(folder, nid)}")
+    raise StartError(f"node {nid} was stopped because its {why}. {restart_advice(folder, nid)}")
 
 
-def way_on(folder: str, nid: str) -> str:
+def restart_advice(folder: str, nid: str) -> str:
     """The advice for a stopped node, which cannot know whether any other node has survived."""
     return (
         "Keep this node's files: if all nodes have stopped, they may be the best copy. When the "

@@ -33,7 +33,7 @@ from pyraft_fast._output.development import is_under_dev
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CURE as EDIT_CURE
-from pyraft_fast._server.upgrades.programs import CannotApply
+from pyraft_fast._server.upgrades.programs import CannotApply, has_command
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.names import NodeFile, segments
@@ -142,21 +142,29 @@ class OutcomeLog:
         machines, keys = self._outcome.machines, self._outcome.keys
         must_record = True
         if index <= self.recorded_index:
-            before = self._recorded.take(index, term, bool(machines or keys))
-            must_record = bool(machines or keys) if before is None else before != (machines, keys)
-            if before is not None and must_record:
-                must_record = self._is_excused(index, before[0] != machines)
-            elif keys and self._may_hide_edit():
-                text = (
-                    f"in entry {index} of the log, an edited handler may have changed a value "
-                    "that is too large to compare"
-                )
-                self._stall_after(index, text)
+            must_record = self._check_replayed(index, term, machines, keys)
             if index == self.recorded_index:
+                # From here on, no record would catch an edited handler.
                 self._versions.set_comparing(False)
+
         if must_record and self._files is not None:
             self.unwritten.append(self._files.encode(self._since, index, term, machines, keys))
         self._since = index
+
+    def _check_replayed(self, index: int, term: int, machines: int, keys: int) -> bool:
+        """Compare a replayed entry with its record. Return whether it needs a new record."""
+        has_outcome = bool(machines or keys)
+        recorded = self._recorded.take(index, term, has_outcome)
+        if recorded is not None and recorded != (machines, keys):
+            return self._excuse_or_stall(index, is_machine=recorded[0] != machines)
+
+        if keys and self._may_hide_edit():
+            text = (
+                f"in entry {index} of the log, an edited handler may have changed a value "
+                "that is too large to compare"
+            )
+            self._stall_after(index, text)
+        return recorded is None and has_outcome
 
     def _may_hide_edit(self) -> bool:
         """Whether, under `pyraft-fast dev`, a matching outcome fails to prove an edit harmless.
@@ -176,7 +184,7 @@ class OutcomeLog:
         error = CannotApply(text, index, is_begun=True, is_applied=True, cure=cure)
         self._stall.after_entry = partial(_raise, error)
 
-    def _is_excused(self, index: int, is_machine: bool) -> bool:
+    def _excuse_or_stall(self, index: int, is_machine: bool) -> bool:
         """Handle an outcome that differs from the record. Return whether the node may go on.
 
         If so, this logs a warning, and the caller records the new outcome. If not, the node stalls
@@ -189,9 +197,7 @@ class OutcomeLog:
 
         # Does the exception for pyraft's handlers apply? See the top of this module.
         is_plain = self._outcome.has_handlers and not is_machine
-        is_edited = any(
-            f":{key}".endswith(f":{name}") for key in versions.on_trial for name in names
-        )
+        is_edited = any(has_command(versions.on_trial, name) for name in names)
         is_strict = self._settings.on_divergence == "stop" or is_under_dev()
         only_warns = is_plain and not (is_edited or is_strict or versions.has_others)
         if only_warns and (changed := self._program_files.changed()):

@@ -18,6 +18,11 @@ STUCK_NOTE: Final = [6, 2]  # kind and version; older releases ignore it
 STUCK_SECONDS: Final = 0.5  # for which such a note is valid
 REPORT_SECONDS: Final = 2.5  # for which a report is valid; idle nodes send one a second
 
+# The values of `Stuck.rank`, which says whether a node could go on with its own data.
+CANNOT_GO_ON: Final = 0
+NEEDS_CONSENT: Final = 1  # of an operator
+MAY_GO_ON: Final = 2
+
 
 class Stuck(NamedTuple):
     """The note of a node that waits for the others.
@@ -26,7 +31,7 @@ class Stuck(NamedTuple):
     these tuples, so the order of the fields matters.
     """
 
-    rank: int = 0  # 0: it cannot go on; 1: it could; 2: it needs no operator for that
+    rank: int = CANNOT_GO_ON
     entry: int = 0  # the index at which it has stalled
     address: str = ""  # where an operator can send RAFT.ACCEPT
 
@@ -57,9 +62,7 @@ class Peers:
     def stuck(self, nids: Collection[str]) -> dict[str, Stuck]:
         """Return the unexpired notes of these nodes, by node id."""
         now = self._clock()
-        return {
-            nid: index for nid, (index, end) in self._stuck.items() if now < end and nid in nids
-        }
+        return {nid: note for nid, (note, end) in self._stuck.items() if now < end and nid in nids}
 
     def sources(self, index: int) -> list[str]:
         """Return the nodes that could send a snapshot with this entry, the stuck ones last."""

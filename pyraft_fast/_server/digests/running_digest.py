@@ -118,7 +118,9 @@ class Track:
         digest = outcome
         if self._store.databases.is_digesting:
             digest, digested = self._digest_touched(index)
-            digest, log = mix(digest, outcome) if outcome else digest, digested + log
+            if outcome:
+                digest = mix(digest, outcome)
+            log = digested + log
             self._all_total = (self._all_total + mix(index, digest)) & WORD
             self.fresh.append((index, digest))
             self.needs_guard = True

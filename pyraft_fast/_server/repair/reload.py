@@ -29,7 +29,7 @@ from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.digests.guard import Guard
-from pyraft_fast._server.digests.peers import Stuck
+from pyraft_fast._server.digests.peers import CANNOT_GO_ON, MAY_GO_ON, NEEDS_CONSENT, Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
@@ -89,43 +89,66 @@ class Reload:
         self._error: CannotApply | None = None  # the stall that the following fields refer to
         self._since = self._ask_at = 0.0
         self._asks = 0
-        self._goes_on = False  # this node keeps its own data, and needs no source
+        self._keeps_own_data = False  # this node keeps its own data, and needs no source
         self._voters: list[str] = []  # as consensus knows them; the applied log may be older
-        self._said = ""  # the last message, which polling must not repeat
+        self._last_logged = ""  # the last message, which polling must not repeat
         self._stuck: set[str] = set()  # the other voters that stood still at the last poll
         self._quiet_until = 0.0  # no advice is logged before then
 
     def poll(self, error: CannotApply) -> None:
-        """Called many times a second while this node stands still."""
+        """Take the next step to end a stall. `ApplyStall` calls this many times a second."""
         now = self._loop.time()
         if self._state.is_ending():
             return
         if error is not self._error:
-            self._error, self._since, self._ask_at, self._asks = error, now, now, 0
-            self._goes_on = False
-            self._say(self._host.log_warn, f"{error}; getting the data from the other nodes")
-        is_willing = self._settings.accept_changes or self._stall.may_take_new_code(error)
-        rank = int(self._can_go_on(error)) * (1 + is_willing)
-        mine = Stuck(rank, error.index, self._settings.addr)
+            self._error = error
+            self._since = self._ask_at = now
+            self._asks = 0
+            self._keeps_own_data = False
+            self._log_once(self._host.log_warn, f"{error}; getting the data from the other nodes")
+
+        mine = Stuck(self._rank(error), error.index, self._settings.addr)
         self._link.send_note("", mine.encode())
-        sources = [self._host.nid] if self._goes_on else self._peers.sources(error.index)
-        if sources and now >= self._ask_at:
-            self._stall.is_fetching = True
-            source = sources[self._asks // ASKS_PER_SOURCE % len(sources)]
-            if self._roles.reported.role == "leader" and source != self._host.nid:
-                self._link.transfer("")
-            self._link.fetch(error.index, source)
-            self._resume_log()  # entries are skipped until the snapshot arrives
-            self._ask_at, self._asks = now + ASK_SECONDS, self._asks + 1
-        elif not sources:
-            self._link.ask_status(self._take_voters)
-            stuck = self._peers.stuck(self._voters)
-            if self._stuck - stuck.keys():
-                # That node may have got RAFT.ACCEPT. Advice now would name a second one for it.
-                self._quiet_until = now + SOURCE_SECONDS
-            self._stuck = set(stuck)
-            if now - self._since >= SOURCE_SECONDS and self._voters:
-                self._choose(error, {**stuck, self._host.nid: mine})
+
+        sources = [self._host.nid] if self._keeps_own_data else self._peers.sources(error.index)
+        if not sources:
+            self._wait_for_source(error, mine, now)
+        elif now >= self._ask_at:
+            self._fetch(error.index, sources, now)
+
+    def _rank(self, error: CannotApply) -> int:
+        if not self._can_go_on(error):
+            return CANNOT_GO_ON
+        has_consent = self._settings.accept_changes or self._stall.may_take_new_code(error)
+        return MAY_GO_ON if has_consent else NEEDS_CONSENT
+
+    def _fetch(self, index: int, sources: list[str], now: float) -> None:
+        """Ask for a snapshot that includes `index`, trying the sources in turn.
+
+        If the source is this node, consensus delivers the log again from that entry instead.
+        """
+        self._stall.is_fetching = True
+        source = sources[self._asks // ASKS_PER_SOURCE % len(sources)]
+        if self._roles.reported.role == "leader" and source != self._host.nid:
+            self._link.transfer("")  # hands the leadership to any other voter
+        self._link.fetch(index, source)
+        self._resume_log()  # entries are skipped until the snapshot arrives
+        self._ask_at = now + ASK_SECONDS
+        self._asks += 1
+
+    def _wait_for_source(self, error: CannotApply, mine: Stuck, now: float) -> None:
+        """Watch which voters are stuck, and choose one if no source shows up in time."""
+        self._link.ask_status(self._take_voters)
+        stuck = self._peers.stuck(self._voters)
+
+        # A node that is no longer stuck may have got RAFT.ACCEPT, and will soon be a source.
+        # Advice in that gap would tell the operator to send RAFT.ACCEPT to a second node.
+        if self._stuck - stuck.keys():
+            self._quiet_until = now + SOURCE_SECONDS
+        self._stuck = set(stuck)
+
+        if now - self._since >= SOURCE_SECONDS and self._voters:
+            self._choose(error, {**stuck, self._host.nid: mine})
 
     def _take_voters(self, status: dict[str, Any]) -> None:
         self._voters = status.get("voters", [])
@@ -140,37 +163,52 @@ class Reload:
         return error.is_applied or (not error.is_begun and error.name in offers)
 
     def _choose(self, error: CannotApply, stuck: dict[str, Stuck]) -> None:
-        """No node has the data. Go on if this is the chosen one, or tell the operator."""
-        stuck = {nid: index for nid, index in stuck.items() if nid in self._voters}
-        best, nid = max(((index, nid) for nid, index in stuck.items()), default=(Stuck(), ""))
+        """Go on with our own data if this node is chosen and may do so, or else log advice.
+
+        Nodes that have the same notes make the same choice, so it takes no further message.
+        """
+        stuck = {nid: note for nid, note in stuck.items() if nid in self._voters}
+        best, best_nid = max(((note, nid) for nid, note in stuck.items()), default=(Stuck(), ""))
         is_majority = len(stuck) > len(self._voters) // 2
-        are_all_willing = all(stuck.get(voter, Stuck()).rank > 1 for voter in self._voters)
-        may_accept = best.rank > 1 and (self._settings.accept_changes or are_all_willing)
-        if is_majority and nid == self._host.nid and may_accept:
+        is_chosen = is_majority and best_nid == self._host.nid
+
+        # `--accept-changes` on one node is enough. Under `pyraft-fast dev`, a node is also willing
+        # if it has never run the entry. That is safe only if no other voter has run it either.
+        are_all_willing = all(stuck.get(voter, Stuck()).rank >= MAY_GO_ON for voter in self._voters)
+        may_accept = best.rank >= MAY_GO_ON and (self._settings.accept_changes or are_all_willing)
+
+        if is_chosen and may_accept:
             self.accept()
-        elif is_majority and nid == self._host.nid and isinstance(error, Overruled):
+        elif is_chosen and isinstance(error, Overruled):
             self._host.log_error(KEPT)
             self.allow_snapshot()
-            self._goes_on, self._ask_at = True, 0.0
+            self._keeps_own_data, self._ask_at = True, 0.0
         elif are_all_willing and is_under_dev():
             return  # the chosen node is about to go on
         elif self._is_advice_due(error, is_majority):
-            text = f"{error}, and no running node has the data. "
-            if silent := set(self._voters) - stuck.keys():
-                text += f"First start {nodes(silent)}, if you can. "
-            text += dev_advice(best.rank > 0) if is_under_dev() else error.cure
-            if best.rank and not is_under_dev():
-                host, port = parse_address(best.address)
-                command = shlex.join(["redis-cli", "-h", host, "-p", str(port), "RAFT.ACCEPT"])
-                text += (
-                    f". Or accept the new results in place of the acknowledged ones: `{command}`"
-                )
-            self._say(self._host.log_error, text)
+            self._advise(error, best, silent=set(self._voters) - stuck.keys())
+
+    def _advise(self, error: CannotApply, best: Stuck, silent: set[str]) -> None:
+        """Log the operator's options. One of the `silent` voters may still have the data."""
+        text = f"{error}, and no running node has the data. "
+        if silent:
+            text += f"First start {nodes(silent)}, if you can. "
+
+        can_go_on = best.rank != CANNOT_GO_ON
+        text += dev_advice(can_go_on) if is_under_dev() else error.cure
+        if can_go_on and not is_under_dev():
+            host, port = parse_address(best.address)
+            command = shlex.join(["redis-cli", "-h", host, "-p", str(port), "RAFT.ACCEPT"])
+            text += f". Or accept the new results in place of the acknowledged ones: `{command}`"
+        self._log_once(self._host.log_error, text)
 
     def _is_advice_due(self, error: CannotApply, is_majority: bool) -> bool:
-        wait_seconds = HELP_SECONDS
-        if is_majority:
-            wait_seconds = SOURCE_SECONDS + isinstance(error, Overruled)
+        if not is_majority:
+            wait_seconds = HELP_SECONDS
+        elif isinstance(error, Overruled):
+            wait_seconds = SOURCE_SECONDS + 1  # by then, the chosen node has gone on by itself
+        else:
+            wait_seconds = SOURCE_SECONDS
         return self._loop.time() >= max(self._since + wait_seconds, self._quiet_until)
 
     def allow_snapshot(self) -> None:
@@ -185,9 +223,9 @@ class Reload:
             else:
                 databases.full_checks.prune(store)
 
-    def _say(self, log: Callable[[str], None], text: str) -> None:
-        if text != self._said:
-            self._said = text
+    def _log_once(self, log: Callable[[str], None], text: str) -> None:
+        if text != self._last_logged:
+            self._last_logged = text
             log(text)
 
     def accept(self) -> None:
@@ -206,7 +244,7 @@ class Reload:
 
         self._host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
         self.allow_snapshot()
-        self._error, self._goes_on, self._ask_at = error, True, 0.0
+        self._error, self._keeps_own_data, self._ask_at = error, True, 0.0
         self._versions.is_lenient = True
         self._versions.find_foreign()
 

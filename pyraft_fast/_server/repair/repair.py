@@ -28,6 +28,7 @@ from pyraft_fast._server.digests.guard import CURE
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Reload, Replica, nodes
+from pyraft_fast._server.upgrades.programs import has_command
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.future import Future
 
@@ -87,7 +88,7 @@ class Repair:
         ):
             info = self._repairs.info()
             if info["repairs_uncleared"]:
-                self._tell(info["last_repair"])
+                self._warn_of_repair(info["last_repair"])
 
     def _resume_after_restarts(self) -> None:
         """As leader, propose to end the suspensions whose cause a restart may have removed.
@@ -106,7 +107,7 @@ class Repair:
                 self._host.log_info(f"nodes have been restarted, so {name!r} may run again")
                 self._link.propose_control([RESUME, name, suspension.encode()])
 
-    def _tell(self, text: str) -> None:
+    def _warn_of_repair(self, text: str) -> None:
         """Log the warning about a repair, and start the time until the next reminder."""
         self._reminded_at = self._loop.time()
         self._host.log_error(
@@ -117,7 +118,7 @@ class Repair:
     # Declaring
 
     @property
-    def _is_possible(self) -> bool:
+    def _is_enabled(self) -> bool:
         return self._settings.on_divergence == "repair"
 
     def differs(self) -> None:
@@ -126,7 +127,7 @@ class Repair:
         If this node is outvoted, it stops serving right here, before the turn sends any reply.
         """
         guard, others = self._guard, self._judge.verdict()
-        if others and self._is_possible:
+        if others and self._is_enabled:
             guard.hold(is_wrong=True)
         elif others:
             guard.tick()  # the others need our last report to find out where they stand
@@ -138,33 +139,42 @@ class Repair:
             self._loop.call_soon(self._check)
 
     def _check(self) -> None:
-        """Runs ten times a second while a node differs, or clients are held."""
-        guard, judge = self._guard, self._judge
-        differing, now = judge.differing(), self._loop.time()
-        self._will_check = bool(differing or guard.is_undecided) and not self._state.is_ending()
+        """Declare when it is time. This polls while a node differs, or clients are held."""
+        now = self._loop.time()
+        is_unresolved = bool(self._judge.differing()) or self._guard.is_undecided
+        self._will_check = is_unresolved and not self._state.is_ending()
         if self._will_check:
             self._loop.call_later(POLL_SECONDS, self._check)
-        if guard.is_undecided:
-            guard.tick()
-        is_active = (
-            self._will_check and bool(differing) and not (self._stall or self._state.is_partial())
-        )
-        if is_active and judge.is_undecided():
-            self._undecided_at = now if self._undecided_at is None else self._undecided_at
-            is_due = self._is_deadlocked(now - self._undecided_at)
-        else:
-            self._undecided_at = None
-            is_due = is_active and judge.agreed() >= max(
-                report.differs for report in differing.values()
-            )
-        if not (is_due and self._host.nid in judge.voters and self._is_possible):
+        if self._guard.is_undecided:
+            self._guard.tick()  # clients are waiting, so report more often than once a second
+
+        is_due = self._update_standing(now)
+        wait_seconds = LEADER_SECONDS if self._roles.current.role == "leader" else FOLLOWER_SECONDS
+        if not (is_due and self._host.nid in self._judge.voters and self._is_enabled):
             self._due_at = None
         elif self._due_at is None:
             self._due_at = now
-        elif now - self._due_at >= (
-            LEADER_SECONDS if self._roles.current.role == "leader" else FOLLOWER_SECONDS
-        ):
+        elif now - self._due_at >= wait_seconds:
             self._declare(is_majority=self._undecided_at is None)
+
+    def _update_standing(self, now: float) -> bool:
+        """Update `_undecided_at`, and return whether this node's data could be declared.
+
+        They could if a majority has confirmed them past every difference, or is deadlocked.
+        """
+        differing = self._judge.differing()
+        has_usable_data = not (self._stall or self._state.is_partial())
+        if not (self._will_check and differing and has_usable_data):
+            self._undecided_at = None
+            return False
+
+        if self._judge.is_undecided():
+            if self._undecided_at is None:
+                self._undecided_at = now
+            return self._is_deadlocked(now - self._undecided_at)
+
+        self._undecided_at = None
+        return self._judge.agreed() >= max(peer.differs for peer in differing.values())
 
     def _is_deadlocked(self, waited: float) -> bool:
         """Act on `waited` seconds without a majority. Return whether most voters are stuck too.
@@ -187,46 +197,59 @@ class Repair:
         return 1 + len(guard.peers.stuck(judge.voters)) > len(judge.voters) // 2
 
     def _declare(self, is_majority: bool) -> None:
-        track, nid = self._guard.track, self._host.nid
-        if self._host.store.level < LEVEL_MIN:
+        """Propose that this node's data count. `is_majority` says that a majority has them."""
+        if self._host.store.level < LEVEL_MIN:  # such a log is only replayed
             self._due_at = None
             return
         self._due_at = self._loop.time() + AGAIN_SECONDS
-        differing = self._judge.differing()
-        cause = self._guard.search.describe([*differing.values()])
+
+        # If a majority agrees, the culprit gets a second chance. Older agreement levels would
+        # suspend it at once, so there we name none.
         culprit = self._culprit()
         if is_majority and self._host.store.level < rules.RECURRING_DIFFERENCES:
-            culprit = ""  # this repair does not wait for the level
-        suspended = "" if culprit == FULL_CHECK else culprit
-        if is_majority:
-            text = f"{cause} on {nodes(differing)}, so the majority's data count"
-            if self._repairs.is_suspect(suspended):
-                text += f"; {culprit!r} was suspended, because it has differed before"
-        else:
-            text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
-            text += f"; {culprit!r} was suspended" if suspended else ""
+            culprit = ""
         suspects = self._suspects() if culprit == FULL_CHECK else []
-        for name in filter(self._repairs.is_suspect, suspects):
-            text += f"; {name!r} was suspended, because data that it used have differed before"
+
         declaration = Declaration(
-            self._repairs.count + 1,
-            self._clocks.now_ms() + VALID_MS,
-            nid,
-            track.index,
-            [*track.saved()],
-            is_majority,
-            culprit,
-            text,
-            suspects,
-            self._sides(),
+            number=self._repairs.count + 1,
+            deadline_ms=self._clocks.now_ms() + VALID_MS,
+            nid=self._host.nid,
+            at=self._guard.track.index,
+            sums=[*self._guard.track.saved()],
+            is_majority=is_majority,
+            culprit=culprit,
+            text=self._describe(is_majority, culprit, suspects),
+            suspects=suspects,
+            sides=self._sides(),
         )
+        # A control entry does not queue behind clients' writes, which may wait for this repair.
         self._link.propose_control(declaration.words())
 
-    def _sides(self) -> list[Side]:
-        """The nodes that agree with this one, and those that differ.
+    def _describe(self, is_majority: bool, culprit: str, suspects: list[str]) -> str:
+        """Tell the operator what differed, and what `Repairs.record` is going to suspend."""
+        differing = self._judge.differing()
+        cause = self._guard.search.describe([*differing.values()])
+        command = "" if culprit == FULL_CHECK else culprit
+        if is_majority:
+            text = f"{cause} on {nodes(differing)}, so the majority's data count"
+            if self._repairs.is_suspect(command):
+                text += f"; {culprit!r} was suspended, because it has differed before"
+        else:
+            nid = self._host.nid
+            text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
+            if command:
+                text += f"; {culprit!r} was suspended"
 
-        A node that has not shown its result is on neither side. It may have the new setting
-        already, and we would wait for its restart forever.
+        for name in filter(self._repairs.is_suspect, suspects):
+            text += f"; {name!r} was suspended, because data that it used have differed before"
+        return text
+
+    def _sides(self) -> list[Side]:
+        """Return the nodes that agree with this one and those that differ, with their start times.
+
+        A node that has not reported its result is on neither side. If a changed setting is the
+        cause, that node may have been restarted with it already, and `_resume_after_restarts` would
+        wait forever for another restart.
         """
         differing = self._judge.differing()
         if self._host.store.level < rules.RESTARTS_RESUME or not differing:
@@ -245,13 +268,14 @@ class Repair:
 
     def _is_offered(self, name: str) -> bool:
         """Whether the program has a write of this name, in whichever worker."""
-        return any(f":{key}".endswith(f":{name}") for key in self._versions.mine.offers)
+        return has_command(self._versions.mine.offers, name)
 
     def _culprit(self) -> str:
-        """The handler or script that differed first. Built-in commands are never suspended.
+        """Return the handler or script that differed first, or "" if there is none to suspend.
 
-        Neither are the writes of machines, which the leader computes. An entry that is digested in
-        full lists a script twice: as "eval", and after all others by its SHA-1.
+        Built-in commands are never suspended. Neither are the writes of machines, which run on one
+        node. The result is FULL_CHECK if the difference showed only in the later check of a large
+        container (`digests.check_scheduler`), which several handlers may have changed.
         """
         found, versions = self._guard.search.names, self._versions
         first = found[0] if found else ""
@@ -259,6 +283,9 @@ class Repair:
             return FULL_CHECK
         if self._is_offered(first):
             return "" if versions.machines.machine_of(first) else first
+
+        # A sampled entry lists a script twice: as "eval", and after all other commands by its
+        # SHA-1. So the name that we need may not be the first.
         return next((name for name in found if name.startswith(SCRIPTS)), "")
 
     # Applying
@@ -275,7 +302,7 @@ class Repair:
 
         guard.forget()
         self._undecided_at = self._due_at = None
-        self._tell(declaration.text)
+        self._warn_of_repair(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
         if declaration.is_majority and self._versions.is_current:
             # Ask for the agreement level at which a culprit that differs again is suspended. Every
