@@ -219,9 +219,8 @@ class SnapshotWriter:
         if error or meta is None:
             self._discard()
             self.failures += 1
-            self._not_before = self._loop.time() + (
-                FULL_SECONDS if self._is_full else RETRY_SECONDS
-            )
+            retry_seconds = FULL_SECONDS if self._is_full else RETRY_SECONDS
+            self._not_before = self._loop.time() + retry_seconds
             logger.error("snapshot failed, the log is kept: %s", error)
             fail_all(waiters, StorageError(f"snapshot failed: {error}"))
             return
