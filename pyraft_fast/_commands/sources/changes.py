@@ -152,7 +152,10 @@ def indirect_writes(names: Names, variable: Variable, uses: list[Place]) -> Iter
             chain = chain_from(module, use)
             if len(chain) > 1 and is_written(module, use):
                 yield module, use
-            elif chain := chain[1:] if is_getter else chain:
+                continue
+            if is_getter:
+                chain = chain[1:]  # the object is `rates()`, and not `rates`
+            if chain:
                 aliases += [one for one in _aliases(module, chain) if one not in aliases]
 
 

@@ -43,7 +43,8 @@ def source_of(handler: Callable[..., object], declarations: object) -> HandlerSo
     count by their `ascii()` text, which must be the same on every node.
     """
     layers = _layers(handler)
-    names = names_of(package(getattr([*unwrapped(handler), handler][0], "__module__", None)))
+    underlying = next(iter(unwrapped(handler)), handler)
+    names = names_of(package(getattr(underlying, "__module__", None)))
 
     functions = [layer for layer in layers if type(layer) is FunctionType]
     places = [_definitions(names, function) for function in reversed(functions)]

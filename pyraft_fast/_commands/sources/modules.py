@@ -76,7 +76,8 @@ class SourceModule:
         parents = {}
         waiting: list[tuple[ast.AST, ast.AST]] = [(top, self.tree) for top in self.tree.body[::-1]]
         while waiting:
-            node, parents[node] = waiting.pop()
+            node, parent = waiting.pop()
+            parents[node] = parent
             waiting += [(child, node) for child in ast.iter_child_nodes(node)][::-1]
         return parents
 
@@ -103,6 +104,7 @@ class SourceModule:
         for node in self.parents:
             if name := _bound_name(node):
                 found.setdefault((next(self.scopes(node)), name), []).append(node)
+
         for node in self.parents:
             if not isinstance(node, (ast.Global, ast.Nonlocal)):
                 continue

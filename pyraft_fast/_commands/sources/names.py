@@ -79,8 +79,9 @@ class Names:
             with contextlib.suppress(AttributeError, TypeError):
                 # An ordinary look at a lazy module would import it.
                 variables = object.__getattribute__(module, "__dict__")
-                if variables.get("__name__") == name != "__main__":
-                    names += [name] if self._is_own(name, variables.get("__file__")) else []
+                is_duplicate = name == "__main__" or variables.get("__name__") != name
+                if not is_duplicate and self._is_own(name, variables.get("__file__")):
+                    names.append(name)
         modules = [found for name in names if (found := self.module(name))]
         return sorted(modules, key=lambda module: module.path)  # nodes may import in another order
 
@@ -241,27 +242,27 @@ class Names:
         return any(kind.__name__ in NODE_MAKERS for kind in type(value).__mro__)
 
     def node_members(self, name: str) -> Iterator[Place]:
-        """The program's definitions of a node's attribute: in a subclass, or as `node.fee = 3`."""
+        """Yield the statements that give the `RaftNode` an attribute of this name."""
         assignment = re.compile(rf"\.{name}\s*=[^=]")
         for module in self._node_makers:
-            if not (
-                assignment.search(module.text)
-                or (name in module.text and NODE_CLASS.search(module.text))
-            ):
+            may_be_in_subclass = name in module.text and NODE_CLASS.search(module.text)
+            if not (may_be_in_subclass or assignment.search(module.text)):
                 continue
+
             for (scope, bound), bindings in module.bindings.items():
-                if bound == name and self.makes_node(module, scope):
+                if bound == name and self.makes_node(module, scope):  # in the body of a subclass
                     yield from ((module, module.statement(binding)) for binding in bindings)
             for use in module.mentions.get(name, ()):
-                if isinstance(use, ast.Attribute) and isinstance(use.ctx, ast.Store):
-                    holders = [
-                        one for one in self.resolve(module, use.value) if isinstance(one, Variable)
-                    ]
-                    is_in_subclass = any(
-                        self.makes_node(module, scope) for scope in module.scopes(use)
-                    )
-                    if is_in_subclass or any(map(self.is_node, holders)):
-                        yield module, module.statement(use)
+                if self._assigns_to_node(module, use):
+                    yield module, module.statement(use)
+
+    def _assigns_to_node(self, module: SourceModule, use: ast.AST) -> bool:
+        """Whether this is the target of `node.fee = 3`, or of `self.fee = 3` in a subclass."""
+        if not (isinstance(use, ast.Attribute) and isinstance(use.ctx, ast.Store)):
+            return False
+        holders = [one for one in self.resolve(module, use.value) if isinstance(one, Variable)]
+        is_in_subclass = any(self.makes_node(module, scope) for scope in module.scopes(use))
+        return is_in_subclass or any(map(self.is_node, holders))
 
     @cached_property
     def _node_makers(self) -> list[SourceModule]:
