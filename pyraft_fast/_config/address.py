@@ -139,9 +139,8 @@ def main_host(binds: list[str], advertised: str) -> str:
     That is the advertised host itself, or else the wildcard of its family. Failing both, we prefer
     a host that is loopback exactly if the advertised one is, and then one that is not optional.
     """
-    hosts = [
-        address.removeprefix(OPTIONAL) for address in sorted(binds, key=lambda one: one[0] == "-")
-    ]
+    required_first = sorted(binds, key=lambda host: host.startswith(OPTIONAL))
+    hosts = [host.removeprefix(OPTIONAL) for host in required_first]
     for wanted in (advertised, "::" if ":" in advertised else "0.0.0.0"):
         if wanted in hosts:
             return wanted
@@ -161,7 +160,8 @@ def read_address(text: str) -> str:
         text = without_url(text)
     if isinstance(text, str) and text.strip().endswith(":0"):
         stem = text.strip().removesuffix("0")
-        text = f"{stem}{_reserve_ports(parse_address(f'{stem}1').host)}"
+        host = parse_address(f"{stem}1").host  # it would refuse port 0
+        text = f"{stem}{_reserve_ports(host)}"
     address = str(parse_address(text))
     return GuessedAddress(address) if text.strip().startswith(":") else address
 

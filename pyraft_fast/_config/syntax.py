@@ -61,6 +61,14 @@ class Directive(NamedTuple):
         return next((path for path in places if os.path.exists(path) or glob.glob(path)), name)
 
 
+def last_dir(directives: list[Directive]) -> str:
+    """Return the value of the last `dir` directive, or "". Raises ConfigError."""
+    for directive in reversed(directives):
+        if directive.name == "dir":
+            return directive.value()
+    return ""
+
+
 def read_directives(file: str) -> list[Directive]:
     """Return the directives of a file and of those that it includes. Raises ConfigError."""
     found: list[Directive] = []
@@ -74,9 +82,7 @@ def read_directives(file: str) -> list[Directive]:
                 found.append(directive)
                 continue
 
-            folder = next(
-                (directive.value() for directive in reversed(found) if directive.name == "dir"), ""
-            )
+            folder = last_dir(found)
             pattern = directive.locate(directive.value(), folder)
             is_pattern = glob.escape(pattern) != pattern and not os.path.exists(pattern)
             for included in sorted(glob.glob(pattern)) if is_pattern else [pattern]:

@@ -32,7 +32,7 @@ from pyraft_fast._config.address import (
 )
 from pyraft_fast._config.files import redis_only
 from pyraft_fast._config.settings import SETTINGS, Settings, number, one_of
-from pyraft_fast._config.syntax import Directive, read_directives
+from pyraft_fast._config.syntax import Directive, last_dir, read_directives
 from pyraft_fast._storage import names
 from pyraft_fast.errors import ConfigError
 
@@ -71,10 +71,10 @@ class Configuration:
     lines: dict[str, Directive] = field(default_factory=dict)  # where each value comes from
     others: list[Directive] = field(default_factory=list)  # those that only Redis has
 
-    def other(self, name: str, default: str = "") -> str:
-        """The last value of a directive that only Redis has."""
+    def other(self, name: str) -> str:
+        """The last value of a directive that only Redis has, or "" if the file lacks it."""
         found = (" ".join(other.words) for other in reversed(self.others) if other.name == name)
-        return next(found, default)
+        return next(found, "")
 
 
 def read_configuration(
@@ -86,53 +86,79 @@ def read_configuration(
     """
     found = Configuration(file)
     directives = read_directives(file)
-    if not directives:  # perhaps its template has failed
+    if not directives:  # perhaps the tool that generates the file has failed
         found.warnings.append("the file has no directives, so all settings have their defaults")
-    folder = next(
-        (directive.value() for directive in reversed(directives) if directive.name == "dir"), ""
-    )
-    values = found.values
+    folder = last_dir(directives)
     for directive in directives:
-        name = OWN.get(directive.name)
-        if name == "output_limits" and name in values:  # each class has a line of its own
-            directive = directive._replace(words=[values[name], *directive.words])
-        if name is not None:
-            values[name], found.lines[name] = _read(directive, name, folder), directive
-        elif directive.name in RESTRICTIONS:
-            if directive.name == "acl-pubsub-default" and directive.value() not in CHANNELS:
-                raise directive.error(f"acl-pubsub-default is {' or '.join(CHANNELS)}")
-            values.setdefault("restrictions", []).append(directive)
-        elif _is_known(directive):
-            found.others.append(directive)
-        else:
-            found.warnings.append(
-                f"line {directive.line}: {directive.name} is unknown, and is ignored; it may "
-                "belong to a newer release of Redis or Valkey"
-            )
+        _add_directive(found, directive, folder)
+
+    values = found.values
     if default_folder and "folder" not in flags:
         folder = values["folder"] = _choose_volume(found, default_folder)
-    if values.get("logfile"):
+    if values.get("logfile"):  # as in Redis, it is relative to the data's folder
         folder = os.path.expanduser(flags.get("folder", folder))
         values["logfile"] = os.path.join(folder, os.path.expanduser(values["logfile"]))
-    # Redis has separate switches for replicas and for its cluster bus.
-    switches = {
-        directive.name: directive
-        for directive in directives
-        if OWN.get(directive.name) == "tls_cluster"
-    }
-    if any(_read(switch, "tls_cluster", folder) for switch in switches.values()):
+
+    if _wants_peer_tls(directives):
         values["tls_cluster"] = True
+    given = {**values, **flags}
+    has_tls = bool(given.get("tls_port") or given.get("tls_cluster"))
     for directive in found.others:
-        redis_only.check(directive, any(map({**values, **flags}.get, ("tls_port", "tls_cluster"))))
+        redis_only.check(directive, has_tls)
+
+    # Redis' sample file has `appendonly no` and `appendfsync everysec`. The second line has no
+    # effect there, so nobody has chosen it, and it must not weaken our durability.
     if found.other("appendonly").lower() == "no" and "fsync" in values:
-        del values["fsync"]  # it has no effect in Redis either, so nobody has chosen it
+        del values["fsync"]
         found.others.append(found.lines["fsync"])
-    for name in [*flags, *(name for pair in PAIRS if flags.keys() & pair for name in pair)]:
-        values.pop(name, None)
+
+    _drop_overridden(values, flags)
     values.setdefault("protected", True)
     _choose_address(found, flags)
-    _name_ignored(found)
+    _warn_of_ignored(found)
     return found
+
+
+def _add_directive(found: Configuration, directive: Directive, folder: str) -> None:
+    """File one line as a setting, a restriction, a directive of Redis, or a warning."""
+    values = found.values
+    name = OWN.get(directive.name)
+    if name == "output_limits" and name in values:
+        # Each class of clients has a line of its own, so these lines add up.
+        directive = directive._replace(words=[values[name], *directive.words])
+
+    if name is not None:
+        values[name] = _read(directive, name, folder)
+        found.lines[name] = directive
+    elif directive.name in RESTRICTIONS:
+        if directive.name == "acl-pubsub-default" and directive.value() not in CHANNELS:
+            raise directive.error(f"acl-pubsub-default is {' or '.join(CHANNELS)}")
+        values.setdefault("restrictions", []).append(directive)
+    elif _is_known(directive):
+        found.others.append(directive)
+    else:
+        found.warnings.append(
+            f"line {directive.line}: {directive.name} is unknown, and is ignored; it may "
+            "belong to a newer release of Redis or Valkey"
+        )
+
+
+def _wants_peer_tls(directives: list[Directive]) -> bool:
+    """Whether the file leaves `tls-replication` or `tls-cluster` on.
+
+    Redis has two switches where we have one, so `no` for one must not undo `yes` for the other.
+    """
+    last_lines = {line.name: line for line in directives if OWN.get(line.name) == "tls_cluster"}
+    return any(_read(line, "tls_cluster", folder="") for line in last_lines.values())
+
+
+def _drop_overridden(values: dict[str, Any], flags: Mapping[str, Any]) -> None:
+    overridden = set(flags)
+    for pair in PAIRS:
+        if not overridden.isdisjoint(pair):
+            overridden.update(pair)
+    for name in overridden:
+        values.pop(name, None)
 
 
 def _choose_volume(found: Configuration, default: str) -> str:
@@ -267,7 +293,7 @@ def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
     values["addr"] = read_address(str(advertised))
 
 
-def _name_ignored(found: Configuration) -> None:
+def _warn_of_ignored(found: Configuration) -> None:
     """Add warnings for the directives that are ignored, and for one that weakens durability."""
     ignored = sorted({other.name for other in found.others})
     advised = [
@@ -295,12 +321,9 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     has_login = values.get("password") or values.get("password_file") or values.get("acl_file")
     has_login = has_login or has_user_lines(settings)
     has_tls = values.get("tls_port") == settings.port
-    is_fenced = settings.protected and not is_loopback(settings.bind_host)
-    if (
-        settings.has_peer_auth
-        or settings.accept_unproven
-        or not (has_login or has_tls or is_fenced)
-    ):
+    relies_on_protected_mode = settings.protected and not is_loopback(settings.bind_host)
+    restricts_clients = has_login or has_tls or relies_on_protected_mode
+    if settings.has_peer_auth or settings.accept_unproven or not restricts_clients:
         return None
 
     port = settings.port + 1
@@ -325,9 +348,8 @@ def check_folder(found: Configuration, settings: Settings) -> None:
     """
     folder = found.lines["folder"].value() if "folder" in found.lines else "."
     beside = os.path.abspath(os.path.join(os.path.dirname(found.file), folder))
-    if os.path.abspath(folder) == settings.folder and (
-        settings.nid in _nids_in(beside) and not _nids_in(settings.folder)
-    ):
+    is_from_file = os.path.abspath(folder) == settings.folder  # and not from --dir
+    if is_from_file and settings.nid in _nids_in(beside) and not _nids_in(settings.folder):
         raise ConfigError(
             f"the node's data are in {beside}, but from this working directory its folder is "
             f"{settings.folder}; give `dir` in {found.file} an absolute path"
@@ -349,8 +371,8 @@ def warn_of_redis_data(found: Configuration, settings: Settings) -> None:
         "dbfilename": "dump.rdb",
     }
     theirs = [
-        os.path.join(settings.folder, found.other(*default) or default[1])
-        for default in defaults.items()
+        os.path.join(settings.folder, found.other(name) or default)
+        for name, default in defaults.items()
     ]
     if not _nids_in(settings.folder) and (path := next(filter(os.path.exists, theirs), None)):
         found.warnings.append(
