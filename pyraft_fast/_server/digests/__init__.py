@@ -37,6 +37,7 @@ Rules
 -----
 - Every node decides for itself whether it differs. The leader's data have no special weight here.
 - Before a turn sends replies, it writes its outcomes and compares the reports that have arrived.
+  A *turn* is one iteration of the serving loop.
 - A node sends no report while its data hold only part of a snapshot or of an entry.
 - A lost report only delays a comparison, because the sums in the next one cover the same entries.
 """

@@ -131,7 +131,8 @@ class Track:
         elif outcome:
             self._total = (self._total + mix(index, outcome)) & WORD
         if outcome and self.has_peers and not self.has_new_outcomes:
-            self.has_new_outcomes = self.needs_guard = True  # one report covers the later ones too
+            # Ask for a report only once. It will cover the later outcomes too.
+            self.has_new_outcomes = self.needs_guard = True
 
         self.count += 1
         order = self._order

@@ -194,7 +194,7 @@ class Versions:
         self.accepts_changes = False  # `--accept-changes`; by itself, only for a single node
         self.is_lenient = False  # changes are accepted until this node has caught up
         self._is_comparing = False  # see `set_comparing`
-        self.accepted: dict[str, Meaning] = {}  # agreed versions that newer code stands in for
+        self.accepted: dict[str, Meaning] = {}  # agreed versions that newer code replaces
         self.surely_edited: set[str] = set()  # those of them that differ in code that they name
         self.on_trial: dict[str, Meaning] = {}  # agreed versions whose edits are on trial
 
