@@ -344,7 +344,7 @@ def check_folder(found: Configuration, settings: Settings) -> None:
     """Raise ConfigError if the node is empty only because of the working directory.
 
     Suppose /srv/node.conf says `dir data`, and the node has always been started in /srv. Started
-    from /root, it would find nothing in /root/data, and begin without its data.
+    from /var, it would find nothing in /var/data, and begin without its data.
     """
     folder = found.lines["folder"].value() if "folder" in found.lines else "."
     beside = os.path.abspath(os.path.join(os.path.dirname(found.file), folder))
