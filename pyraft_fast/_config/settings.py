@@ -96,7 +96,10 @@ def memory(value: object) -> int:
     unit = UNITS.get(text[len(digits) :].lower() or "b")
     if unit is None or not digits.isascii() or not digits.isdigit() or len(digits) > 19:
         raise ConfigError("argument must be a memory value")
-    return int(digits) * unit
+    size = int(digits) * unit
+    if size > BYTES_MAX:
+        raise ConfigError("argument must be a memory value")
+    return size
 
 
 def _memory_or_share(value: object) -> int | str:

@@ -243,3 +243,10 @@ def test_the_docs_list_all_flags_and_settings() -> None:
 
 if __name__ == "__main__":
     PAGE.write_text(page_as_it_should_be())
+
+
+def test_a_memory_size_with_a_unit_cannot_exceed_the_largest_number() -> None:
+    largest = Settings("1", "127.0.0.1:5010", memory_bytes_max=f"{2**33 - 1}gb")
+    assert largest.memory_bytes_max == 2**63 - 2**30
+    with pytest.raises(ConfigError, match="must be a memory value"):
+        Settings("1", "127.0.0.1:5010", memory_bytes_max=f"{2**33}gb")
