@@ -20,6 +20,8 @@ from pyraft_fast.errors import ConfigError
 
 PORT: Final = 6379  # the default in URLs, as in other Redis clients
 FILES: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+
+# Only a comma before a scheme begins another URL. Others may be part of a password or a host list.
 NEXT_URL: Final = re.compile(r",(?=\s*rediss?://)", re.IGNORECASE)
 # User and password end at the last @ before the TLS options, whose paths may contain an @ too.
 CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!\?ssl_\w+=).)*(?=@)", re.DOTALL)
@@ -37,14 +39,16 @@ class ParsedAddresses(NamedTuple):
 
 
 def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None) -> ParsedAddresses:
-    """Parse a list of members. `tls` is a CA certificate file or an SSL context.
+    """Parse a client's `members` argument. Raises ConfigError.
 
-    Raises ConfigError.
+    `tls` is a CA certificate file or an SSL context. A user, password, database or TLS option in
+    one URL applies to all members. If URLs disagree, the last one wins.
     """
     texts = NEXT_URL.split(members) if isinstance(members, str) else members
     listed = [member for text in texts for member in _split(text)]
     if not listed:
         raise ConfigError("name at least one member, as in Client('127.0.0.1:5010')")
+
     found = ParsedAddresses([])
     files: dict[str, str] = {}
     has_tls = tls is not None
@@ -60,17 +64,24 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
 
 
 def _split(text: str) -> list[str]:
-    """Split a text with at most one URL into its members."""
+    """Split a text with at most one URL into its members.
+
+    "redis://ann:pw@a:1,b:2/3" becomes "redis://ann:pw@a:1/3" and "redis://ann:pw@b:2/3".
+    """
     if "://" not in text:
-        if "@" in text:
+        if "@" in text:  # the error of `parse_address` could quote a password
             raise ConfigError(MALFORMED)
         return text.split(",")
     if not re.match(r"\s*[a-zA-Z][\w+]*://", text):
         raise ConfigError(MALFORMED)
+
+    # Escape the password first, so that a comma, slash or question mark in it separates nothing.
     text = CREDENTIALS.sub(_escape, text, count=1)
     query = text.partition("?")[2]
     if any(name not in FILES for name, _ in parse_qsl(query)):
         raise ConfigError(f"an address has an unknown option; the options are {', '.join(FILES)}")
+
+    # `start` is the scheme with any credentials, and `rest` is the database with any options.
     start, hosts, rest = re.findall(r"(?s)(.*?://(?:[^@/?]*@)?)([^/?]*)(.*)", text)[0]
     if "," not in hosts:
         return text.split(",")
@@ -89,6 +100,7 @@ def _parse_url(text: str) -> SplitResult:
 
 
 def _with_url(found: ParsedAddresses, url: SplitResult) -> ParsedAddresses:
+    """Append the URL's address to `found.members`, and return `found` with the URL's options."""
     if url.scheme not in ("redis", "rediss"):
         raise ConfigError(f"{url.scheme}:// is not supported; use redis:// or rediss://")
     database = url.path.strip("/")
@@ -106,6 +118,7 @@ def _with_url(found: ParsedAddresses, url: SplitResult) -> ParsedAddresses:
 
 
 def _context(tls: ssl.SSLContext | str | None, files: dict[str, str]) -> ssl.SSLContext:
+    """Build the TLS context. The `tls` argument takes precedence over the `files` in URLs."""
     if isinstance(tls, ssl.SSLContext):
         return tls
     authority = tls or files.get("ssl_ca_certs")

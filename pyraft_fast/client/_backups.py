@@ -1,4 +1,12 @@
-"""Downloads a backup from a node."""
+"""Downloads a backup from a node, over an ordinary client connection.
+
+A backup is a snapshot file. It takes time to write and may not fit in one reply, so the client
+polls for it, and then reads it in pieces:
+
+    RAFT.BACKUP               starts a backup, and returns its name
+    RAFT.BACKUP name offset   returns its size and the bytes at `offset`; the size is negative
+                              while the node is still writing
+"""
 
 from __future__ import annotations
 
@@ -18,6 +26,8 @@ def fetch(client: Any, progress: ProgressLine, title: str = "") -> Iterator[byte
 
     It includes every write acknowledged so far, because a client starts each connection with a
     linearizable read.
+
+    From then on, `client` no longer fails over. `title` goes in front of the progress messages.
     """
     name = client.command("RAFT.BACKUP")
     client.stay()  # no other node has this backup
@@ -27,7 +37,11 @@ def fetch(client: Any, progress: ProgressLine, title: str = "") -> Iterator[byte
 def download(
     command: Callable[..., Any], name: str, progress: ProgressLine, title: str = ""
 ) -> Iterator[bytes]:
-    """Yield the pieces of a backup that has been started. They are empty until it is written."""
+    """Yield the pieces of the backup `name`. `command` sends a command to the node that has it.
+
+    Until the file is written, each poll yields b"", so that the caller can do other work meanwhile.
+    Raises StorageError if the file ends early.
+    """
     offset, total = 0, -1
     while offset != total:
         total, piece = command("RAFT.BACKUP", name, offset)
@@ -36,12 +50,17 @@ def download(
             time.sleep(POLL_SECONDS)
             yield b""
             continue
+
         if not piece:
             raise StorageError(f"only {offset} of the backup's {total} bytes arrived")
+
+        # The client has decoded the reply as text. This restores the exact bytes.
         data = piece if isinstance(piece, bytes) else piece.encode("utf-8", "surrogateescape")
         offset += len(data)
         yield data
         progress.show(f"{title}{size_of(offset)} of {size_of(total)}", offset, total)
-    # Reading at the end closes the file on the node, so a retry of this request finds no backup.
+
+    # A read at the very end tells the node to close the file. If that request is retried, the
+    # backup is already gone. We have all of it, so the error does not matter.
     with contextlib.suppress(RaftException):
         command("RAFT.BACKUP", name, offset)

@@ -1,4 +1,4 @@
-"""The constructor that the blocking and the asyncio client share."""
+"""The constructor of both clients, and a way to keep several clients on the same cluster."""
 
 from __future__ import annotations
 
@@ -50,12 +50,16 @@ class BaseClient:
 
 
 class OneCluster:
-    """Keeps all clients of a tool with the cluster that the first of them finds, for good."""
+    """Keeps all clients of a command-line tool on the cluster that the first of them reaches.
+
+    An ordinary client follows its addresses to a restored cluster. If a tool such as `import` did
+    that, it would leave half of its work in each cluster, and report success.
+    """
 
     def __init__(self) -> None:
         self._binding = ClusterBinding(is_fixed=True)
 
     def bind(self, client: AnyClient) -> AnyClient:
-        """Take a client that has sent nothing yet, and return it."""
+        """Tie a client to this cluster, and return it. It must not have sent anything yet."""
         client._cluster.binding = self._binding
         return client

@@ -1,4 +1,8 @@
-"""Many commands in one round trip, for tools that copy data."""
+"""Pipelines many commands in one round trip, for tools that copy data.
+
+`Client.command` waits for each reply, which is too slow for millions of keys. A batch sends its
+commands together and without sessions, and then sends those again that may not have run.
+"""
 
 from __future__ import annotations
 
@@ -22,12 +26,16 @@ class Batches(Client):
     """
 
     def batch(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
-        """Run commands of one kind and return their replies, including error replies.
+        """Run one or more commands of the same name, and return their replies in the same order.
 
-        Raises RaftException if some did not run in time, or if no member accepts the client.
+        A final error, such as WRONGTYPE, is returned as an exception in the list. Raises
+        RaftException if some commands did not run in time, or if no member accepts the client.
         """
         answers: list[Any] = [None] * len(commands)
         left = list(range(len(commands)))
+
+        # This operation is never sent. It only keeps the timeout, the backoff and the choice of a
+        # member for the whole batch. It is a READ because the commands are safe to repeat.
         operation = ClusterOperation(
             self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout
         )
@@ -51,6 +59,7 @@ class Batches(Client):
                             failure = raised
                             done.remove(at)
                 left = [at for at in left if at not in done]
+
             if failure is not None:
                 time.sleep(operation.pause_after(failure, time.monotonic()))
         return answers
@@ -58,10 +67,11 @@ class Batches(Client):
     def _next_group(
         self, commands: Sequence[Sequence[Any]], left: list[int], operation: ClusterOperation
     ) -> tuple[ClusterState, list[int]]:
-        """Choose the group of the first command that is left, and all commands for that group."""
+        """Return the group of the first unanswered command, and the positions of those for it."""
         known = self._cluster.map
         if not known.is_needed:
             return operation.route(), left
+
         operation.slot = guess_slot(commands[left[0]], 1)
         group = operation.route()
         owners = {at: known.group_of("", guess_slot(commands[at], 1)) for at in left}
@@ -70,6 +80,7 @@ class Batches(Client):
     def _exchange(
         self, group: ClusterState, commands: Sequence[Sequence[Any]], operation: ClusterOperation
     ) -> list[Any]:
+        """Send commands to the group's current member in one pipeline, and return their replies."""
         line = self._line((group, False), operation.left(time.monotonic()))
         try:
             line.limit(min(self.silence, operation.left(time.monotonic())))

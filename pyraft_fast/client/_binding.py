@@ -1,19 +1,24 @@
-"""Which cluster a client belongs to. Nothing here does I/O; `_census` asks the nodes.
+"""Decides which cluster a client belongs to, when its addresses lead to more than one.
 
-An address may lead to another cluster at any time, for example after its node has lost its files.
-So every greeting asks for the node's identity, and a client skips the nodes of other clusters.
+An address may lead to another cluster at any time. For example, a node that has lost its files may
+found an empty one, in which a client's counters would start again at 0. So every handshake asks for
+the node's identity, and a client skips the nodes of other clusters.
 
-`restore` and `recover` also make another cluster, which clients must follow. Such a *descendant*
-names its ancestors. A staging copy is a descendant too, so the addresses that the program has
-*given* decide, and not those that the client has *learned* from its cluster:
+But `restore` and `recover` also make another cluster, and clients must follow that one. Such a
+*descendant* names the clusters that its data came from, its *ancestors*. That alone is not enough,
+because a staging copy is a descendant too. So we look at where the addresses lead. Those that the
+program has *given* to the client decide, not those that the client has *learned* from its cluster.
+Here each word is one address, and "--" does not answer:
 
     given            learned
-    new              old old old     follow: a name was pointed at the restored cluster
+    new              old old old     follow: a DNS name was pointed at the restored cluster
     new  --   --                     follow: one survivor was recovered
     new  old  --                     stay: a staging copy may have got a member's address
 
 A wiped development cluster names no ancestors, and neither does a node of release 0.9. Clients
 follow those when most of their addresses lead there, unless their own cluster still serves.
+
+Nothing here does I/O. `_census` asks the nodes, and passes in their answers as a `Census`.
 """
 
 from __future__ import annotations
@@ -34,8 +39,8 @@ IDENTIFY: Final = ["HELLO", "3", "IDENTITY"]  # every user may send HELLO
 class NodeIdentity(NamedTuple):
     """A node's description of itself."""
 
-    cluster: str  # the same in all groups
-    group: str  # its Raft cluster; without groups, that is `cluster`
+    cluster: str  # the id of the whole cluster, which all of its groups share
+    group: str  # the id of the node's own Raft cluster; without groups, it equals `cluster`
     nid: str
     member_count: int
     is_serving: bool = False  # it knows a leader
@@ -53,7 +58,11 @@ class NodeIdentity(NamedTuple):
 
     @classmethod
     def from_info(cls, text: str) -> NodeIdentity | None:
-        """Read the INFO of release 0.8, which does not say to which cluster a group belongs."""
+        """Read the INFO of a node of release 0.8, which does not understand `IDENTIFY`.
+
+        Returns None if the node has no cluster yet. The same goes for a sharded cluster, since INFO
+        names only the node's own group.
+        """
         info = dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
         number = int(info.get("raft_cluster_id") or 0)
         if not number or info.get("cluster_enabled") == "1":
@@ -66,7 +75,11 @@ Census: TypeAlias = Mapping[Address, NodeIdentity]  # the nodes that have answer
 
 
 class KnownCluster:
-    """One cluster, to which connections and open writes refer. It has no id before a greeting."""
+    """The ids under which a client knows one cluster. There are none before the first handshake.
+
+    Connections and operations keep a reference to this object. A client that changes clusters gets
+    a new one, so an `is` test shows which of them still belong to the old cluster.
+    """
 
     def __init__(self, *ids: str) -> None:
         self.ids = set(ids)
@@ -74,7 +87,7 @@ class KnownCluster:
         self.ancestors: set[str] = set()
 
     def recognizes(self, node: NodeIdentity) -> bool:
-        """Whether a node belongs to it. If so, remember what the node says about it."""
+        """Return whether a node belongs to this cluster. If so, record its group and ancestors."""
         if node.group in self.ids:  # a cluster that becomes group 0 gets a second id
             self.ids.add(node.cluster)
         if node.cluster not in self.ids:
@@ -85,23 +98,31 @@ class KnownCluster:
 
 
 class ClusterBinding:
-    """The cluster of one or more clients. Threads may share it.
+    """Holds the current cluster of one or more clients. Threads may share it.
 
-    A tool's binding `is_fixed`, because half of its work would be missing from a restored cluster.
+    With `is_fixed`, the cluster never changes once it is chosen. Command-line tools need that,
+    because half of their work would be missing from a restored cluster.
     """
 
     def __init__(self, *ids: str, is_fixed: bool = False) -> None:
         self.cluster = KnownCluster(*ids)
-        self.may_ask_info = True  # until that is denied, which the node records in its ACL LOG
+
+        # INFO identifies nodes of release 0.8. We stop asking once our user is denied that command,
+        # because each denial shows up in the node's ACL LOG.
+        self.may_ask_info = True
         self._is_fixed = is_fixed
-        self._warned: dict[Address, str] = {}
+        self._warned: dict[Address, str] = {}  # the foreign cluster last reported at each address
 
     def begin(self, census: Census) -> None:
-        """Bind a new client, unless another thread has just done that. Raises TryAgain."""
+        """Bind a new client to the cluster with the most answers, unless it is bound by now.
+
+        Raises TryAgain on a tie. Otherwise the order of the answers would decide, and a client
+        could write to staging while one node of production restarts.
+        """
         cluster, *rivals = leading_clusters(census)
-        if self.cluster.ids:
+        if self.cluster.ids:  # another thread was faster
             return
-        if rivals:  # only the order of the answers would decide
+        if rivals:
             raise TryAgain(
                 f"as many of this client's addresses lead to cluster {cluster} as to {rivals[0]}; "
                 "give it the addresses of one cluster"
@@ -159,9 +180,10 @@ def _is_successor(
     if ancestors & own.groups:
         return True
 
-    # Operators also go back to the parent, or restore its backup once more. Two accidents look
-    # similar, so this takes more evidence. An old host may return without its majority. And a
-    # node that loses its disk while it still has -l may found a sibling, in which it is alone.
+    # Operators also go back to the parent cluster, or restore its backup once more, which makes a
+    # sibling. Two accidents look similar, so we ask for more evidence. A host of the parent may
+    # come back alone, but then it does not serve. And a node that loses its disk while it still has
+    # the flag to load a backup (-l) may found a sibling, but then it is the only member.
     is_ancestor = any(answer.group in own.ancestors for answer in answers)
     is_sibling = bool(ancestors & own.ancestors) and node.member_count > 1
     is_established = node.is_serving and majority(census, given) == node.cluster
@@ -180,12 +202,15 @@ def _wins_vote(
     A silent address is no vote for a change, since it may only be cut off.
     """
     own_nodes = {address: one for address, one in census.items() if own.recognizes(one)}
-    # A lone node proves nothing, since it always serves.
+
+    # Stay with a cluster that works. One with a single member proves nothing, since it needs nobody
+    # else to serve.
     if any(one.is_serving and one.member_count > 1 for one in own_nodes.values()):
         return False
 
-    # Learned addresses never outvote a given one. Nor do the lost hosts of a recovered cluster
-    # outvote its survivor, if they return.
+    # While a given address still leads to our cluster, only a majority of the given ones can
+    # outvote it. Even that is not enough for an ancestor: after `recover`, the two lost hosts may
+    # come back with the old cluster, and must not draw clients away from the one survivor.
     has_most_given = majority(census, given) == node.cluster
     is_own_given = any(address in own_nodes for address in given)
     if is_own_given and (not has_most_given or node.group in own.ancestors):
@@ -196,7 +221,10 @@ def _wins_vote(
 
 
 def majority(census: Census, addresses: Collection[Address]) -> str:
-    """The cluster to which most of these addresses lead, or "". A node counts once."""
+    """Return the cluster to which more than half of these addresses lead, or "".
+
+    Silent addresses count towards the total. A node that answers at two addresses counts once.
+    """
     nodes = {census[address] for address in addresses if address in census}
     silent_count = sum(address not in census for address in addresses)
     for cluster, count in Counter(node.cluster for node in nodes).items():
@@ -206,7 +234,10 @@ def majority(census: Census, addresses: Collection[Address]) -> str:
 
 
 def leading_clusters(census: Census) -> list[str]:
-    """The clusters with the most answers, and among those the largest, in the order of answers."""
+    """Return the cluster with the most answers, or all that are tied, in order of their answers.
+
+    Between equal numbers of answers, the cluster with more members wins.
+    """
     counts = Counter(node.cluster for node in set(census.values()))
     ranks = {node: (counts[node.cluster], node.member_count) for node in census.values()}
     best = max(ranks.values())

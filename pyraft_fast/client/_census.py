@@ -1,4 +1,8 @@
-"""Asks a client's addresses for their clusters, when a greeting leaves doubts; see `_binding`.
+"""Asks a client's other addresses when one handshake cannot tell if its node is the right one.
+
+Suppose a node names another cluster than the client's. Either that node has gone astray, or the
+whole cluster was replaced by a restore. To find out, we take a *census*: we ask all addresses for
+the identity of their node. The rules in `_binding` then decide from the answers.
 
 Everything here blocks, so the asyncio client calls it in a thread.
 """
@@ -20,32 +24,39 @@ from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import NoPerm, ReplyError, TryAgain
 
 # How long to wait for silent addresses, if those that have answered are no majority.
-START_SECONDS: Final = 0.5
-ANSWER_SECONDS: Final = 2.0
+START_SECONDS: Final = 0.5  # when a new client chooses its cluster
+ANSWER_SECONDS: Final = 2.0  # when a client may have to leave its cluster
 
 
 def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) -> KnownCluster:
-    """Decide on a greeting that `ClusterState.recognize` has left open.
+    """Decide whether to use `member`, after `ClusterState.recognize` could not tell.
 
-    Returns the client's cluster, which may be a new one. Raises TryAgain if the client must skip
-    the member, and OSError if that has stopped answering.
+    `replies` are those to its handshake. Returns the client's cluster, which this may have changed.
+    Raises TryAgain if the client must skip the member, and OSError if that has stopped answering.
     """
     binding, known = state.binding, state.known_addresses()
-    if is_login_refused(replies):  # a node that has lost its files has lost the users too
+
+    # A refused login is normally final. But a node that has lost its files has lost the users too.
+    # So the password only counts as wrong if no other member accepts it.
+    if is_login_refused(replies):
         others = [address for address in known if address != member]
         census = take_census(state, others, {}, ANSWER_SECONDS)
         if any(map(binding.cluster.recognizes, census.values())):
             raise TryAgain("it refuses the login, which other members accept")
         return binding.cluster
+
     node = state.identity_in(replies) or identify(state, member)
-    if node is None:  # an earlier release, which cannot tell this user
+    if node is None:  # an earlier release may be unable to say, so we have to trust it
         return binding.cluster
+
+    # A new client chooses its cluster now. Any other checks whether its cluster was replaced.
     if not binding.cluster.ids:
         asked = () if state.is_undisputed(member, node, replies) else state.given
         binding.begin(take_census(state, asked, {member: node}, START_SECONDS))
     elif not binding.cluster.recognizes(node):
         census = take_census(state, known, {member: node}, ANSWER_SECONDS)
         binding.reconsider(node, census, state.given, known)
+
     cluster = binding.cluster
     if not cluster.recognizes(node):
         binding.warn_of(member, node)
@@ -56,10 +67,9 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
 def take_census(
     state: ClusterState, addresses: Collection[Address], answered: Census, seconds: float
 ) -> Census:
-    """Ask the addresses that have not `answered` yet, all at once, until a majority agrees.
+    """Ask the addresses in parallel, and return their answers together with those in `answered`.
 
-    A majority for another cluster is not enough, since the client's own may still serve. A
-    majority for its own must include a given address, or a slow one would be taken for dead.
+    This waits up to `seconds`, but returns as soon as the remaining answers cannot matter.
     """
     own_ids = state.binding.cluster.ids
     census = dict(answered)
@@ -77,12 +87,17 @@ def take_census(
             threading.Thread(target=ask, args=[address], name="pyraft-census", daemon=True).start()
         except RuntimeError:  # a program that is exiting gets no more threads
             ask(address)
+
     deadline = time.monotonic() + seconds
     with contextlib.suppress(queue.Empty):
         for _ in asked:
             address, node = answers.get(timeout=max(0.0, deadline - time.monotonic()))
             if node is not None:
                 census[address] = node
+
+            # A new client takes any majority. For others, a majority for a foreign cluster is not
+            # enough, since a later answer may show that their own still serves. A majority for
+            # their own must include a given address, or a slow one would be taken for dead.
             leading = majority(census, addresses)
             is_given = any(census[at].cluster == leading for at in state.given if at in census)
             if leading and (not own_ids or (leading in own_ids and is_given)):
@@ -91,7 +106,10 @@ def take_census(
 
 
 def identify(state: ClusterState, address: Address) -> NodeIdentity | None:
-    """Ask one node, which needs no leader to answer. Raises OSError."""
+    """Ask one node for its identity, which works even without a leader. Raises OSError.
+
+    Returns None if the node refuses the login, has no cluster, or does not say.
+    """
     with contextlib.closing(ServerConnection(address, ANSWER_SECONDS, state.context)) as line:
         line.send(encode_command(state.login) + encode_command(IDENTIFY))
         login, reply = line.receive(2)
@@ -99,6 +117,8 @@ def identify(state: ClusterState, address: Address) -> NodeIdentity | None:
             return None
         if not (isinstance(reply, ReplyError) and state.binding.may_ask_info):
             return NodeIdentity.from_hello(reply)
+
+        # Release 0.8 does not understand IDENTIFY, but its INFO has the cluster's id.
         line.send(encode_command(["INFO", "raft", "cluster"]))
         (reply,) = line.receive(1)
     if isinstance(reply, ReplyError):

@@ -1,6 +1,17 @@
-"""The asyncio client. Commands are pipelined over a shared connection, and calls over another.
+"""The asyncio client, which pipelines the commands of many tasks over few connections.
 
-Each blocking command gets its own connection, because a node replies to a connection in order.
+Each group gets one shared connection for ordinary commands, and one for calls to machines. A
+blocking command such as BLPOP gets its own, because a node answers a connection in order, and
+everything behind that command would have to wait.
+
+`AsyncClient` is the public face, and `ClusterSender` does the work. A command in flight is a
+future, `ClientCall`, that callbacks drive. It only needs a task to connect or to block:
+
+    ClusterSender.send --> connection --> Attempt --> call.finish
+             ^                               '------> call.failed --> a pause --.
+             '------------------------------------------------------------------'
+
+The base classes, in `_calling.pending`, keep the timeouts and limit the commands in flight.
 """
 
 from __future__ import annotations
@@ -32,8 +43,8 @@ if TYPE_CHECKING:
 
 M = TypeVar("M", bound=Machine)
 
-# A forked process shares its parent's poller. If it freed the parent's connections, they could
-# unregister themselves there.
+# A forked child keeps its parent's senders here, so that they are never garbage-collected. Both
+# processes share one epoll instance, from which a finalizer could remove the parent's sockets.
 _inherited_senders: Final[list[ClusterSender]] = []
 
 
@@ -83,14 +94,14 @@ class AsyncClient(BaseClient):
         try:
             return await call
         except BaseException:
-            call.abandon()
+            call.abandon()  # a cancelled command must not be retried, or go on blocking
             raise
 
     def _start(self, words: Any, kind: CommandKind, timeout: float | None = None) -> Future:
         return self._own_sender().request(words, kind, timeout)
 
     def _own_sender(self) -> ClusterSender:
-        """A forked process leaves its parent's connections and calls alone."""
+        """Return this process's sender. After a fork, that is a new one without connections."""
         if self._sender.pid != os.getpid():
             _inherited_senders.append(self._sender)
             self._sender = ClusterSender(self)
@@ -98,7 +109,7 @@ class AsyncClient(BaseClient):
 
 
 class RunningLoopClock:
-    """A `LoopClock` for code that runs in an event loop."""
+    """Time and timers for a sender. It looks the loop up late, so a client can be made outside."""
 
     time = staticmethod(time.monotonic)
 
@@ -107,7 +118,7 @@ class RunningLoopClock:
 
 
 class ClientCall(PendingCall):
-    """A command of the asyncio client."""
+    """The future for a command's final answer, after any retries."""
 
     __slots__ = ()
 
@@ -115,7 +126,11 @@ class ClientCall(PendingCall):
 
 
 class Attempt:
-    """The `Receiver` of a call's reply."""
+    """Passes the outcome of one attempt on to its call.
+
+    A connection delivers each reply to a future. This has the methods that it uses, and reacts at
+    once, where a real future would run its callbacks in the loop's next iteration.
+    """
 
     __slots__ = ("_call", "_is_packed")
 
@@ -141,7 +156,11 @@ class Attempt:
 
 
 class OwnLine:
-    """The `Carrier` of a blocking command. Cancelling its task closes its connection."""
+    """Lets a blocking command's future cancel the task that waits for the reply.
+
+    The task then closes its connection, which ends the wait on the node. Otherwise an abandoned
+    BLPOP would still take the next item, and nobody would receive it.
+    """
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
@@ -152,6 +171,7 @@ class OwnLine:
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
 
     def wait_for(self, call: PendingCall, timeout: float | None) -> float | None:
+        """Return the whole timeout: a waiting thread cannot help, since only the loop reads."""
         return timeout
 
 
@@ -166,21 +186,21 @@ class ClusterSender(Sender):
         self._lines: set[AsyncLine] = set()  # every connection that may still be open
         self._shared: dict[LineKey, AsyncLine] = {}
         self._connecting: defaultdict[LineKey, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks: set[asyncio.Task[Any]] = set()  # asyncio keeps only weak references
         self._is_closed = False
 
     def request(self, words: Any, kind: CommandKind, timeout: float | None) -> Future:
-        """Send a command until it gets a final reply."""
+        """Start a command, and return the future for its final answer."""
         asyncio.get_running_loop()  # raises in a thread that has none
         seconds = self._client.timeout if timeout is None else timeout
         operation = ClusterOperation(self._cluster, words, kind, time.monotonic(), seconds)
         call = ClientCall(self, operation)
-        if self.admit(call):
+        if self.admit(call):  # otherwise it is queued, and sent when another one ends
             self.send(call)
         return call
 
     def send(self, call: Any) -> None:
-        """See `Sender`."""
+        """Start one attempt, which will end in `call.finish` or `call.failed`."""
         operation: ClusterOperation = call.operation
         if self._is_closed:
             call.finish(operation.closed())
@@ -191,6 +211,7 @@ class ClusterSender(Sender):
             call.failed(error)
             return
         operation.member = key[0].current
+
         if operation.kind.waits:
             call.carrier = OwnLine(self._spawn(call, self._wait(call, key)))
         elif (line := self._ready(key)) is not None:
@@ -201,11 +222,14 @@ class ClusterSender(Sender):
             self._spawn(call, self._connect_and_send(call, key))
 
     def _refresh(self, group: ClusterState, member: Address) -> None:
+        """Refresh the list of members in the background."""
         task = asyncio.get_running_loop().create_task(self._greet(group, member))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     def _spawn(self, call: ClientCall, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run an attempt in a task. If that is cancelled or crashes, the call gets an error."""
+
         def ended(task: asyncio.Task[None]) -> None:
             self._tasks.discard(task)
             if task.cancelled():
@@ -222,13 +246,14 @@ class ClusterSender(Sender):
         call.operation.member = line.member
         if not call.may_send():
             return
+
         try:
             call.operation.enter(line.cluster)
             frame = call.operation.frame(time.monotonic(), line.is_packed)
             line.send(frame, Attempt(call, line.is_packed))
             if call.operation.is_slow:
                 line.allow_silence(call.operation.left(time.monotonic()))
-        except Uncertain as error:
+        except Uncertain as error:  # the client has changed clusters, so a retry is not safe
             call.finish(error)
         except (OSError, RaftException, TypeError) as error:
             call.failed(error)
@@ -251,12 +276,16 @@ class ClusterSender(Sender):
         except (OSError, RaftException) as error:
             call.failed(error)
             return
+
         attempt = Attempt(call, line.is_packed)
         try:
             if not call.may_send():
                 return
             operation.enter(line.cluster)
             answer = line.ask(operation.frame(time.monotonic(), line.is_packed))[0]
+
+            # Silence may mean that there is no item yet, or that the node is dead. A second
+            # connection tells which. The command's timeout restarts while the node serves.
             while not (await asyncio.wait([answer], timeout=silence))[0]:
                 if not await self._greet(key[0], member):
                     raise TimeoutError(f"no answer within {silence:g} s")
@@ -272,16 +301,19 @@ class ClusterSender(Sender):
             line.close()
 
     async def close(self) -> None:
-        """See `AsyncClient.close`."""
+        """End the sessions, close all connections, and fail the commands that are unanswered."""
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for group, farewell in self._cluster.farewells():
                 line = await self._line((group, False), CONNECT_SECONDS)
                 await within(CONNECT_SECONDS, line.ask(farewell)[0], "no answer")
+
         self._is_closed = True
         for line in self._lines:
             line.close()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        for call in list(self.calls):  # those that pause, or wait for a place
+
+        # The remaining calls are queued or between two attempts, so no connection will fail them.
+        for call in list(self.calls):
             call.set(call.operation.closed())  # type: ignore[attr-defined]
         await asyncio.sleep(0)  # let the sockets close: the loop may stop right after this
 
@@ -295,27 +327,33 @@ class ClusterSender(Sender):
         return line if group.may_reuse(line.cluster) else None
 
     async def _line(self, key: LineKey, seconds: float) -> AsyncLine:
-        """Open the shared connection. One caller connects while the others wait."""
+        """Return the shared connection, and wait up to `seconds` if it has to be opened."""
         return await within(seconds, self._share(key), "no connection")
 
     async def _share(self, key: LineKey) -> AsyncLine:
+        """Open the shared connection if necessary. One task connects while the others wait."""
         async with self._connecting[key]:
             line = self._ready(key)
             if line is None:
                 if key in self._shared:
-                    self._shared[key].finish()
+                    self._shared[key].finish()  # it closes after its pending replies
                 line = await self._connect(key, key[0].current, self._client.silence)
                 self._shared[key] = line
         return line
 
     async def _connect(self, key: LineKey, member: Address, silence: float) -> AsyncLine:
+        """Open a connection and do the handshake. Raises OSError or RaftException.
+
+        The connection fails if it owes a reply and is silent for `silence` seconds; 0 means never.
+        """
         group, is_for_calls = key
         if self._is_closed:
             raise ConnectionResetError("this client is closed")
         line = await AsyncLine.open(member, silence, CONNECT_SECONDS, self._cluster.context)
         self._lines = {line for line in self._lines if line.is_open} | {line}
+
         try:
-            if self._is_closed:
+            if self._is_closed:  # `close` ran while we were connecting
                 raise ConnectionResetError("this client is closed")
             greeting, count = group.greeting(is_for_calls)
             sent = time.monotonic()
@@ -323,6 +361,7 @@ class ClusterSender(Sender):
             await within(self._client.silence, answers[-1], "no answer")  # they arrive in order
             replies = [answer.result() for answer in answers]
             received = time.monotonic()
+
             line.cluster = group.recognize(member, replies)
             if line.cluster is None:
                 line.cluster = await asyncio.to_thread(investigate, group, member, replies)
@@ -334,7 +373,7 @@ class ClusterSender(Sender):
         return line
 
     async def _greet(self, group: ClusterState, member: Address) -> bool:
-        """Greet a node on a spare connection, and return whether it serves."""
+        """Return whether a node serves, by a handshake that also refreshes the list of members."""
         try:
             (await self._connect((group, False), member, self._client.silence)).close()
         except (OSError, RaftException):

@@ -1,4 +1,9 @@
-"""A client's map of a cluster with several groups. Redirections keep it up to date."""
+"""Chooses the group that gets a command, in a sharded cluster.
+
+As in Redis Cluster, each key hashes to one of 16,384 slots, and each slot belongs to one group. The
+client caches that map. A stale map only costs time: the wrong group answers MOVED with an address
+of the right one, and the client corrects its map and tries again.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +15,7 @@ from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast.errors import CommandError
 
-# The answer of one group would be mistaken for that of the whole cluster.
+# These need an explicit `group=`, or one group's answer would be taken for the whole cluster's.
 PER_GROUP: Final = frozenset(
     {"dbsize", "flushall", "flushdb", "keys", "randomkey", "scan", "script"}
 )
@@ -20,16 +25,26 @@ MACHINE: Final = -1  # in place of a slot: the command belongs to a typed machin
 
 
 def guess_slot(words: Sequence[Any], key_at: int) -> int | None:
-    """The slot of a command's first key. A wrong guess costs one redirection."""
+    """Return the slot of a command's first key, MACHINE, ANYWHERE, or None if it has no key.
+
+    `key_at` is the key's position according to COMMAND INFO, or 0 if that is not fixed. A wrong
+    guess costs one redirection.
+    """
+    # Only group 0 can describe a machine's command, which has a dot in its name: "orders.add".
     if str(words[0]).lower() == "command":
         return MACHINE if "." in str(words[-1]).lower().removeprefix("raft.") else ANYWHERE
+
+    # A script's keys follow their count: EVAL script numkeys key ...
     if str(words[0]).lower() in SCRIPTS and len(words) > 3 and str(words[2]) != "0":
         key_at = 3
     return slot_of(words[key_at]) if 0 < key_at < len(words) else None
 
 
 class GroupMap:
-    """Threads may share it. Commands without keys go to the group `home`."""
+    """The owner of each slot, and the members of each group. Threads may share it.
+
+    Commands without keys go to the group `home`, or to group 0 if that is None.
+    """
 
     def __init__(self, home: int | None) -> None:
         self.is_needed = False  # a node has said that there are groups
@@ -38,10 +53,10 @@ class GroupMap:
         self.stays_home = False  # every command goes to `home`
         self._home = home
         self._reachable = 0  # the group that sent the map
-        self._owners = bytearray(SLOTS)
+        self._owners = bytearray(SLOTS)  # the number of a group, by slot
 
     def learn(self, reply: list[dict[str, Any]]) -> int | None:
-        """Take in the reply to RAFT.GROUPS, and return the group of the node that gave it."""
+        """Update the map from a reply to RAFT.GROUPS. Returns the group of the replying node."""
         self.members = {
             group["group"]: list(map(parse_address, group["addresses"])) for group in reply
         }
@@ -49,6 +64,7 @@ class GroupMap:
             for first, last in listed["slots"]:
                 self._owners[first : last + 1] = bytes([listed["group"]]) * (last + 1 - first)
         self.doubted.clear()
+
         group: int | None = next((group["group"] for group in reply if group["is_mine"]), None)
         self._reachable = group or 0
         return group
@@ -71,7 +87,11 @@ class GroupMap:
         return self._home or 0
 
     def moved(self, text: str) -> int:
-        """Take in the "slot host:port" of a MOVED error, and return the slot."""
+        """Update the map from the "slot host:port" of a MOVED error, and return the slot.
+
+        An unknown address means that groups or members have changed. The next command for that slot
+        then fetches the whole map.
+        """
         slot, _, endpoint = text.partition(" ")
         host, _, port = endpoint.rpartition(":")
         self.is_needed = True

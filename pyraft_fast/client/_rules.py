@@ -1,11 +1,21 @@
-"""The logic that both clients share: which member to ask, and what its reply means.
+"""The decisions that both clients share: which member to ask, and what its reply means.
 
-A `ClusterState` holds what a client knows: members, sessions and the cluster's clock. A
-`ClusterOperation` follows the rules of `_calling.operation`, and tries another member after each
-failure.
+A `ClusterState` holds all that a client knows: members, sessions and the cluster's clock. It learns
+from the handshake of each new connection. All commands go to its `current` member until one fails
+there, and then to the next member in the list.
 
-With several groups, each has a `ClusterState` of its own, since it has its own members and clock. A
-write that is redirected keeps its session and number, which have moved along with its slot.
+A `ClusterOperation` is one command. Its base class decides whether and when a retry is safe, and it
+adds the choice of a member. For each attempt, a client calls:
+
+    `route`    to choose the group, to whose current member it then connects
+    `enter`    to check that the connection leads to the same cluster as before
+    `frame`    to get the bytes to send
+    `read`     to turn the reply into an answer or an error
+    `failed`   after an error, to get the pause before the next attempt, or the final error
+
+In a sharded cluster, each group has its own members and clock, and so its own `ClusterState`. These
+are shallow copies of the client's main one, and share its sessions, map and binding. A redirected
+write keeps its session and number, because the cluster moves those along with the slot.
 
 Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a monotonic clock.
 """
@@ -50,13 +60,19 @@ from pyraft_fast.read_level import parse_level
 logger = get_logger(__name__)
 
 CONNECT_SECONDS: Final = 2.0
-REFRESH_SECONDS: Final = 30.0  # between two greetings of a client that is in use
+REFRESH_SECONDS: Final = 30.0  # between two handshakes of a client that is in use
 SLOTS: Final = ["CLUSTER", "SLOTS"]
-DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]
-PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # see `_calling.packed_calls`
+DETAILS: Final = [
+    "CLIENT",
+    "SETINFO",
+    "ERRORS",
+    "DETAILED",
+]  # errors bring their class and traceback
+PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # the connection will carry packed calls
 GROUPS: Final = ["RAFT.GROUPS"]
-CLOCK_MARGIN_SECONDS: Final = 5.0  # by which two measurements of a clock may differ
-# As in Redis, these lack the flag `write`. A retry must not repeat them all the same.
+CLOCK_MARGIN_SECONDS: Final = 5.0  # two estimates of a group's clock may differ by this much
+
+# As in Redis, these lack the flag `write`. But they have effects, so they too must run only once.
 UNFLAGGED_WRITES: Final = frozenset({"eval", "evalsha", "fcall", "publish", "spublish", "xgroup"})
 # These commands apply to one connection or node, but a client uses several.
 REFUSED: Final = frozenset(
@@ -76,6 +92,8 @@ def encode_checked(words: Sequence[Any]) -> bytes:
     """
     if len(words) > ARGC_MAX:
         raise CommandError(f"the command has more than {ARGC_MAX:,} words and was not sent")
+
+    # The limit applies to the words without their framing. We add them up only if it is in reach.
     frame = encode_command(words)
     if len(frame) > COMMAND_BYTES_MAX and (size := sum(map(_size, words))) > COMMAND_BYTES_MAX:
         raise CommandError(
@@ -91,7 +109,7 @@ def _size(word: Any) -> int:
 
 
 def is_login_refused(replies: Sequence[Any]) -> bool:
-    """Whether a greeting has failed because of its user or password."""
+    """Whether a handshake has failed because of its user or password."""
     return isinstance(replies[0], ReplyError) and replies[0].code in (NoAuth.code, WrongPass.code)
 
 
@@ -120,16 +138,20 @@ class ClusterState:
         user = named.user or user
         password = named.password if password is None else password
         database = named.database or database
+
         self.context = named.context  # for TLS; None without
-        self.given = named.members
-        self.members = self.given
+        self.given = named.members  # the addresses that the program has passed in
+        self.members = self.given  # those, plus the ones that handshakes reveal
         self._has_warned = False
         self.current = self.given[0]  # the member to send to
-        self.failures = failures_with(errors)
-        self.kinds: dict[str, CommandKind] = {}
+        self.failures = failures_with(errors)  # exception classes, by error code
+        self.kinds: dict[str, CommandKind] = {}  # a cache of COMMAND INFO
         level = "default" if reads is None else str(parse_level(reads))
         self.binding = ClusterBinding()
         self.login = ["HELLO", "3", *(() if password is None else ("AUTH", user, password))]
+
+        # The handshake is one pipeline. It reads the clock linearizably before it sets the client's
+        # own read level. That read succeeds only on a node that has a leader and has caught up.
         self._greeting = [
             self.login,
             ["CLIENT", "CONSISTENCY", "linearizable"],
@@ -138,14 +160,16 @@ class ClusterState:
             SLOTS,
             ["SELECT", str(database)],
             DETAILS,
-            IDENTIFY,  # after the read, for which a new node waits until it has a cluster
+            IDENTIFY,  # last, because a new node may only get its cluster during the read
         ]
         self.clock = ClusterClock()
+
         self._refresh_at = inf
         self._given_in_turn = cycle(self.given)
         self._has_left_given = False  # it has failed over to a learned address since the refresh
+
         self.map = GroupMap(group)
-        self.number: int | None = None  # of the group that this stands for
+        self.number: int | None = None  # the group's number, in the copies that `group` makes
         self._forget()
 
     def _forget(self) -> None:
@@ -160,9 +184,15 @@ class ClusterState:
         return other
 
     def group(self, name: str, slot: int | None) -> ClusterState:
-        """Route a command. The result without a number only serves to fetch the map."""
+        """Return the state of the group that gets a command; without sharding, that is `self`.
+
+        If the map must be fetched first, the result is a placeholder whose `number` is None, and
+        which has all known addresses. A handshake with any of them updates the map and raises
+        TryAgain, so the next attempt finds the real group. Raises CommandError if no group fits.
+        """
         if not self.map.is_needed:
             return self
+
         number = self.map.group_of(name, slot)
         known = self.map.members
         group = self._groups.get(number)
@@ -172,7 +202,8 @@ class ClusterState:
             group.clock = ClusterClock()
             group._greeting = [GROUPS if words == SLOTS else words for words in self._greeting]
             group.current = self.current if number is None else known.get(number, self.given)[0]
-            group = self._groups.setdefault(number, group)
+            group = self._groups.setdefault(number, group)  # another thread may have been faster
+
         if number is None:
             group.members = list(dict.fromkeys(chain(self.given, *known.values())))
         else:
@@ -187,25 +218,41 @@ class ClusterState:
         return b"".join(map(encode_command, commands)), len(commands)
 
     def recognize(self, member: Address, replies: Sequence[Any]) -> KnownCluster | None:
-        """Return the client's cluster if the replies may go to `greeted`. None leaves that open."""
+        """Check by its handshake that a node belongs to the client's cluster, and return that.
+
+        Returns None if other nodes must be asked, which `_census.investigate` does. Errors among
+        the replies are left for `greeted` to raise. A new client may choose its cluster here.
+        """
         cluster = self.binding.cluster
+
+        # If the login has worked before, this node may have lost its files, and its users too.
         if is_login_refused(replies):
             return None if cluster.ids else cluster
+
+        # A node that could not read the clock does not serve, and `greeted` will reject it. Its
+        # identity only matters to a client that already has a cluster to compare it with.
         node = self.identity_in(replies)
         if isinstance(replies[2], ReplyError) and not (node and cluster.ids):
-            return cluster  # it does not serve, which `greeted` raises
+            return cluster
+
+        # A node of an earlier release names its cluster only in INFO. Without that, we trust it.
         if node is None:
             return None if self.binding.may_ask_info else cluster
+
         if not cluster.ids and self.is_undisputed(member, node, replies):
             self.binding.begin({member: node})
         return cluster if cluster.recognizes(node) else None
 
     def identity_in(self, replies: Sequence[Any]) -> NodeIdentity | None:
-        """A node's description of itself, from its greeting."""
+        """A node's description of itself, from its handshake."""
         return NodeIdentity.from_hello(replies[self._greeting.index(IDENTIFY)])
 
     def is_undisputed(self, member: Address, node: NodeIdentity, replies: Sequence[Any]) -> bool:
-        """Whether a new client can take this node's cluster without asking its other addresses."""
+        """Whether a new client can take this node's cluster without asking its other addresses.
+
+        It can if more than half of the given addresses are members of that cluster. Exactly half is
+        enough unless the node is the only member, as it would be after losing its files.
+        """
         has_groups = node.cluster != node.group or GROUPS in self._greeting
         members = {member} if has_groups else {member, *_members_in(replies[4])}
         lead = 2 * len(members.intersection(self.given)) - len(set(self.given))
@@ -226,11 +273,13 @@ class ClusterState:
         return replies[count:] == ["OK"]
 
     def claim_refresh(self, member: Address, now: float) -> Sequence[Address]:
-        """The addresses that a caller who uses `member` should greet now, on spare connections.
+        """Return the addresses with which a caller who uses `member` should repeat the handshake.
 
-        Only a greeting lists the members. Without this, a client whose own node is the last one to
-        be replaced would know none of the new addresses. And a client that uses a learned address
-        would never notice that its given ones lead to a restored cluster.
+        Usually there are none. When a refresh is due, the caller who gets it must carry it out.
+
+        Only a handshake lists the members. Without refreshes, a client whose own node is the last
+        one to be replaced would know none of the new addresses. And a client that uses a learned
+        address would never notice that its given ones lead to a restored cluster.
         """
         if now < self._refresh_at and not self._has_left_given:
             return ()
@@ -238,14 +287,21 @@ class ClusterState:
         return [member] if member in self.given else [member, next(self._given_in_turn)]
 
     def may_reuse(self, cluster: object) -> bool:
-        """Whether a connection whose greeting has found `cluster` can take the next attempt."""
-        return cluster is self.binding.cluster and self.clock.is_known  # a greeting samples that
+        """Whether a connection whose handshake has found `cluster` can take the next attempt.
+
+        It cannot if the client has changed clusters. Nor can it if our estimate of the cluster's
+        clock has proved wrong, since only a new handshake measures that again.
+        """
+        return cluster is self.binding.cluster and self.clock.is_known
 
     def _learn_from(self, replies: Sequence[Any], sent: float, received: float) -> None:
+        # A client assumes that there are no groups until HELLO says otherwise. If we have sent the
+        # wrong kind of handshake, the next attempt will send the right one.
         if isinstance(replies[0], dict):
             self.map.is_needed = replies[0].get("mode") == "cluster"
             if self.map.is_needed != (GROUPS in self._greeting):
                 raise TryAgain(f"the node is in {replies[0].get('mode')} mode")
+
         for words, reply in zip(self._greeting, replies, strict=True):
             if isinstance(reply, ReplyError):
                 if words == SLOTS and reply.code == NoPerm.code:
@@ -256,6 +312,7 @@ class ClusterState:
                 if words == ["RAFT.CLOCK"] and reply.code == "ERR":
                     raise TryAgain("its release is too old for this client")
                 raise failure_of(reply, self.failures)
+
         self.kinds.clear()  # the program may have been upgraded
         if GROUPS in self._greeting:
             if self.map.learn(replies[4]) != self.number or self.number is None:
@@ -283,15 +340,21 @@ class ClusterState:
         return {member.port for member in members}
 
     def leave(self, member: Address) -> None:
-        """Move on to the next member after a failure on this one."""
+        """Move on to the next member after a failure on this one.
+
+        If ten commands fail on the same member, only the first one moves the client on.
+        """
         if member == self.current:
             members = self.members
             at = members.index(member) + 1 if member in members else 0
             self.current = members[at % len(members)]
             if member in self.given and self.current not in self.given:
                 self._has_left_given = True
+
+            # We have reached the end of the group's list. The group may have other members by now,
+            # or be gone, so fetch the map again.
             if at == len(members) and self.number is not None:
-                self.map.doubted.add(self.number)  # it may have other members by now, or be gone
+                self.map.doubted.add(self.number)
 
     # Commands
 
@@ -310,6 +373,7 @@ class ClusterState:
         described = reply[0] if reply else None
         if described is None:
             return READ  # a node will say that it is unknown
+
         flags = described[2]
         is_write = "write" in flags or name.lower() in UNFLAGGED_WRITES
         if self.map.is_needed and name.lower() == "function":
@@ -323,6 +387,9 @@ class ClusterState:
         sessions = [*self.sessions.close(), *self.typed_sessions.close()]
         if not self.map.is_needed:
             return [(self, encode_command(words)) for words in farewells(sessions)]
+
+        # A session may have written to any group that we have used. Each group must remember it
+        # until no delayed write can run any more, and needs that time by its own clock.
         found = []
         for number, group in list(self._groups.items()):
             if number in self.map.members and group.clock.is_known:
@@ -332,7 +399,8 @@ class ClusterState:
         return found
 
 
-LineKey: TypeAlias = tuple[ClusterState, bool]  # a connection's group, and if it is for calls
+# Connections with the same key are interchangeable: (their group, whether they are for calls).
+LineKey: TypeAlias = tuple[ClusterState, bool]
 
 
 class ClusterOperation(Operation):
@@ -361,29 +429,33 @@ class ClusterOperation(Operation):
         Operation.__init__(self, sessions, cluster.clock, words, kind, now, seconds)
         self.member = cluster.current
         self.slot: int | None = None
-        self.is_slow = False  # its next attempts may be silent until the timeout; see `failed`
+        self.is_slow = False  # if set, wait for the whole timeout, and not just for `silence`
         self._cluster = self._group = cluster
-        self._moved: ReplyError | None = None  # from a cluster that was not known to have groups
-        self._redirection: Moved | None = None  # the last one that a node has answered with
+        self._moved: ReplyError | None = None  # a MOVED that came before we knew of any groups
+        self._redirection: Moved | None = None  # the latest error that was a redirection
         self._sent_to: object = None  # the `KnownCluster` of the earlier attempts
 
     def route(self) -> ClusterState:
         """Choose the group for the next attempt. Raises RaftException."""
+        # We took a MOVED for a sign of groups, but a handshake has since shown that there are none.
+        # So it was a script's own error, which belongs to the caller.
         if self._moved is not None and not self._cluster.map.is_needed:
-            raise failure_of(self._moved, self._cluster.failures, self.kind.module)  # a script's
+            raise failure_of(self._moved, self._cluster.failures, self.kind.module)
+
         if self._cluster.map.is_needed or self._group is not self._cluster:
             if self.slot is None:
                 self.slot = guess_slot(self.words, self.kind.key_at)
             before, self._group = self._group, self._cluster.group(str(self.words[0]), self.slot)
             self.clock = self._group.clock
             if self._session is not None and self._group is not before:
-                self._session.until_ms = 0
+                self._session.until_ms = 0  # convert the deadline again, for this group's clock
         return self._group
 
     def enter(self, cluster: object) -> None:
-        """Begin an attempt on a connection to `cluster`. Raises Uncertain, which is final.
+        """Record that the next attempt goes to `cluster`, the `KnownCluster` of its connection.
 
-        A restored cluster cannot know whether the old one has run a write, and acted on it.
+        Raises Uncertain, which is final, if an earlier attempt may have run in another cluster. A
+        restored cluster may have no record of that attempt, and would run the write a second time.
         """
         if cluster is not self._sent_to:
             if self._sent_to is not None and self._may_have_happened():
@@ -396,7 +468,7 @@ class ClusterOperation(Operation):
             self._sent_to = cluster
 
     def frame(self, now: float, is_packed: bool = False) -> bytes:
-        """The bytes to send. Raises CommandError."""
+        """Encode an attempt. A write gets its session, number and deadline. Raises CommandError."""
         words = self.words
         method = self.kind.method
         if method is not None:
@@ -404,26 +476,31 @@ class ClusterOperation(Operation):
         return encode_checked([*self.envelope(now), *words])
 
     def read(self, reply: Any, is_packed: bool = False) -> Any:
-        """The answer in a reply, or an error for `failed`."""
+        """Return the answer in a reply. An error is returned too, and must go to `failed`."""
         if isinstance(reply, ReplyError):
             return self._error_in(reply)
+
         if is_packed:
             method = self.kind.method
             if method is not None and method.answer.traits.packs_answers and has_parts(reply):
-                return PackedAnswer(reply)  # its type reads it in one pass
+                return PackedAnswer(reply)  # it will be decoded straight into the declared type
             try:
                 return unpack_plain(reply)
             except (TypeError, ValueError, RecursionError) as error:
                 return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
+
+        # The call was sent as text, and the node may have wrapped a write's answer for its session.
         if self.kind.method is not None and self.kind.is_write:
             return unwrap_answer(reply)
         return reply
 
     def _error_in(self, reply: ReplyError) -> RaftException:
+        """Turn an error reply into an exception. A redirection also reroutes the next attempt."""
         if self._group.number and is_machine_redirection(reply):
             self.slot = MACHINE
             self._redirection = Moved(str(reply))
             return self._redirection
+
         moved = redirection(reply)
         if moved is None:
             return failure_of(reply, self._cluster.failures, self.kind.module)
@@ -431,7 +508,11 @@ class ClusterOperation(Operation):
         return self.redirected(moved)
 
     def redirected(self, moved: Moved) -> Moved:
-        """Follow a node's MOVED at the next attempt. A program may have that code too."""
+        """Route the next attempt as a node's MOVED says, and return that error.
+
+        We remember the very object, because a program may raise errors with the same code. Those
+        are final, and only this one may be retried.
+        """
         self.slot = self._cluster.map.moved(str(moved))
         self._redirection = moved
         return moved
@@ -439,17 +520,19 @@ class ClusterOperation(Operation):
     def failed(
         self, error: BaseException, now: float, is_lost: bool = False, has_no_node: bool = False
     ) -> float | BaseException:
-        """See `Operation`. A read leaves a silent member only once.
+        """Return the seconds to wait before the next attempt, or the error for the caller.
 
-        The next member has just answered a greeting. If it falls silent too, the read itself is
-        slow. A read of 7 s would otherwise be given up after 5 s, and run again and again.
+        `is_lost` means that the attempt was sent, and got no answer.
         """
+        # A read leaves a silent member only once. If the next one answers its handshake and then
+        # falls silent too, the read itself is slow. A read of 7 s would otherwise be given up after
+        # 5 s, and run again and again.
         if is_lost and isinstance(error, TimeoutError):
             self.is_slow = self.kind.is_read and not self.kind.waits
         return Operation.failed(self, error, now, is_lost, has_no_node)
 
     def pause_after(self, error: BaseException, now: float, is_lost: bool = False) -> float:
-        """Like `failed`, but the caller's error is raised."""
+        """Return the seconds to wait before the next attempt, or raise the final error."""
         outcome = self.failed(error, now, is_lost)
         if isinstance(outcome, BaseException):
             raise outcome
@@ -459,6 +542,7 @@ class ClusterOperation(Operation):
         return error is self._redirection or Operation._is_passing(self, error)
 
     def _pause(self, member_count: int = 1) -> float:
+        """Fail over, unless the member has only redirected us. Returns the backoff in seconds."""
         if self._last_error is not self._redirection:
             self._group.leave(self.member)
         return Operation._pause(self, len(self._group.members))
@@ -470,10 +554,11 @@ class ClusterOperation(Operation):
         return RaftException("this client is closed")
 
     def timed_out(self, is_in_flight: bool = False) -> RaftException:
-        """See `Operation`."""
+        """Build the error for a timeout. Its class says whether the command may have happened."""
         seconds = f"{self._seconds:g} s"
         last = self._last_error
         what = "the command timed out" if last is None else str(last) or type(last).__name__
+
         if self._may_have_happened(is_in_flight):
             never = ", but it will not happen later" if self.kind.is_write else ""
             error: RaftException = Uncertain(

@@ -14,9 +14,10 @@ from pyraft_fast.errors import ProtocolError
 
 
 class ServerConnection:
-    """One connection. Methods raise OSError if it fails, including TimeoutError if it is silent.
+    """One connection, for one thread at a time.
 
-    Without a `parser`, strings in replies are decoded as text.
+    Methods raise OSError if it fails, and TimeoutError if it is silent for `seconds`. Without a
+    `parser`, strings in replies are decoded as text.
     """
 
     def __init__(
@@ -27,9 +28,10 @@ class ServerConnection:
         parser: ReplyParser | None = None,
     ) -> None:
         self.member = member
-        self.cluster: object = None  # the one that a client's greeting has found
+        self.cluster: object = None  # a client stores the node's `KnownCluster` here
         self.is_packed = False  # see `expect_packed`
         self._parser = ReplyParser(text=True) if parser is None else parser
+
         self._socket = socket.create_connection(member, seconds)
         if context is not None:
             with self._socket as plain:  # the TLS socket takes over its descriptor
@@ -40,11 +42,11 @@ class ServerConnection:
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def expect_packed(self) -> None:
-        """From now on, the connection carries packed calls, whose replies are bytes."""
+        """Stop decoding replies as text, because they will hold the msgpack of packed calls."""
         self.is_packed, self._parser = True, ReplyParser(text=False)
 
     def is_quiet(self) -> bool:
-        """Whether nothing unexpected has arrived, such as the end of the stream."""
+        """Whether there is nothing to read. If an idle connection is readable, it is broken."""
         return not self._poll.poll(0)
 
     def limit(self, seconds: float) -> None:

@@ -1,4 +1,12 @@
-"""The blocking client. Any number of threads may share it."""
+"""The blocking client, which any number of threads may share.
+
+Each command borrows a connection from a pool, and waits for its reply in the caller's thread. So a
+connection has one command in flight, and a blocking command holds up no other thread. The pool
+needs no lock, because `list.pop` and `list.append` are atomic.
+
+A connection goes back to the pool only once its reply has been read. If an attempt ends in any
+other way, we close the connection, or the next command could get the late reply to this one.
+"""
 
 from __future__ import annotations
 
@@ -38,11 +46,15 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
 M = TypeVar("M", bound=Machine)
-REFRESH_WAIT_SECONDS: Final = 0.5  # a caller's answer waits meanwhile
+REFRESH_WAIT_SECONDS: Final = 0.5  # short, because refreshing the members delays an answer
 
 
 def _raise_if_signalled(error: BaseException) -> None:
-    """A time limit's signal handler may raise TimeoutError, which is not a silent node."""
+    """Raise `error` again if it came out of one of the program's signal handlers.
+
+    Programs limit their time with a SIGALRM handler that raises TimeoutError. A silent socket
+    raises the same class, so without this check we would swallow the error and retry.
+    """
     handlers = {getattr(signal.getsignal(number), "__code__", None) for number in signal.Signals}
     if any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__)):
         raise error
@@ -62,7 +74,7 @@ class Client(BaseClient):
     """
 
     def _set_up(self) -> None:
-        self._lines: set[ServerConnection] = set()  # all connections
+        self._lines: set[ServerConnection] = set()  # idle or in use
         self._free: defaultdict[LineKey, list[ServerConnection]] = defaultdict(list)
         self._calls: dict[type[Machine], Any] = {}
         self._only: Address | None = None  # set by `stay`
@@ -88,6 +100,8 @@ class Client(BaseClient):
         return calls
 
     def _calls_of(self, machine: type[M]) -> M:
+        """Build a machine's proxy. It expects futures, so we give it ones that are already done."""
+
         def send(words: list[Any], kind: CommandKind) -> Future:
             answer = Future(words)
             answer.set(self._run(words, kind, None))
@@ -106,7 +120,7 @@ class Client(BaseClient):
 
     def groups(self) -> list[int]:
         """The numbers of the cluster's groups; empty if it is not divided into groups."""
-        self._run(("RAFT.CLOCK",), READ, None)
+        self._run(("RAFT.CLOCK",), READ, None)  # forces a handshake, which reveals any groups
         if not self._cluster.map.is_needed:
             return []
         return [group["group"] for group in self._run(GROUPS, READ, None)]
@@ -120,6 +134,7 @@ class Client(BaseClient):
         """End all sessions and connections. Writes in flight may still take effect."""
         if self._is_closed or self._pid != os.getpid():
             return
+
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for group, farewell in self._cluster.farewells():
                 line = self._line((group, False), CONNECT_SECONDS)
@@ -129,6 +144,9 @@ class Client(BaseClient):
                     line.receive(1)
                 finally:
                     self._drop(line)
+
+        # Wake the threads that wait for replies. They close their own connections, and we close the
+        # idle ones.
         self._is_closed = True
         for line in list(self._lines):
             line.end()
@@ -145,8 +163,10 @@ class Client(BaseClient):
     # One command
 
     def _run(self, words: Any, kind: CommandKind, timeout: float | None) -> Any:
+        """Attempt a command until it has an answer or a final error."""
         if self._pid != os.getpid():
             self._start_anew()
+
         seconds = self.timeout if timeout is None else timeout
         operation = ClusterOperation(self._cluster, words, kind, time.monotonic(), seconds)
         try:
@@ -165,6 +185,7 @@ class Client(BaseClient):
             group = operation.route()
         except RaftException as error:
             return error, False
+
         key = group, operation.kind.method is not None
         operation.member = self._only or group.current
         try:
@@ -190,6 +211,7 @@ class Client(BaseClient):
         except BaseException:
             self._drop(line)
             raise
+
         if self._is_closed:
             self._drop(line)
         else:
@@ -202,6 +224,11 @@ class Client(BaseClient):
     def _receive(
         self, group: ClusterState, line: ServerConnection, operation: ClusterOperation
     ) -> Any:
+        """Wait for one reply. Raises TimeoutError if the node is silent for too long.
+
+        A blocking command such as BLPOP may rightly be silent for hours. So we check its node on a
+        second connection, and restart the command's timeout for as long as the node serves.
+        """
         while True:
             try:
                 return line.receive(1)[0]
@@ -214,10 +241,10 @@ class Client(BaseClient):
     # Connections
 
     def _line(self, key: LineKey, seconds: float) -> ServerConnection:
-        """An idle or new connection to the current member."""
+        """Borrow a connection to the current member. Stale ones in the pool are closed."""
         group = key[0]
         member = self._only or group.current
-        with contextlib.suppress(IndexError):
+        with contextlib.suppress(IndexError):  # the pool is empty
             while True:
                 line = self._free[key].pop()
                 if line.member == member and group.may_reuse(line.cluster) and line.is_quiet():
@@ -226,6 +253,7 @@ class Client(BaseClient):
         return self._connect(key, member, seconds)
 
     def _connect(self, key: LineKey, member: Address, seconds: float) -> ServerConnection:
+        """Open a connection and do the handshake. Raises OSError or RaftException."""
         group, is_for_calls = key
         line = ServerConnection(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
         self._lines.add(line)
@@ -236,6 +264,7 @@ class Client(BaseClient):
             line.send(greeting)
             replies = line.receive(count)
             received = time.monotonic()
+
             line.cluster = group.recognize(member, replies) or investigate(group, member, replies)
             if group.greeted(replies, sent, received):
                 line.expect_packed()
@@ -245,7 +274,7 @@ class Client(BaseClient):
         return line
 
     def _greet(self, group: ClusterState, member: Address, seconds: float) -> bool:
-        """Greet a node on a spare connection, and return whether it serves."""
+        """Return whether a node serves, by a handshake that also refreshes the list of members."""
         try:
             self._drop(self._connect((group, False), member, seconds))
         except (OSError, RaftException) as error:
@@ -268,7 +297,11 @@ class Client(BaseClient):
 def snapshot_through(
     client: BaseClient, machine: type[M], others: Iterable[type[Machine]]
 ) -> AbstractContextManager[M]:
-    """Fetch and load a backup. That takes a client of its own, which stays with one node."""
+    """Download a backup, and load a read-only copy of `machine` from it, for either client.
+
+    A download must stay with one node, while the caller's client must remain free to fail over. So
+    we use a temporary client with the same settings.
+    """
     from pyraft_fast._calling.snapshots import (  # most clients never need the stores
         read_copy,
         spooled,
@@ -276,7 +309,7 @@ def snapshot_through(
 
     own = Client.__new__(Client)
     own.timeout, own.silence, own._cluster = client.timeout, client.silence, client._cluster.twin()
-    own._cluster.map = GroupMap(0)  # if there are groups, that one has the machines
+    own._cluster.map = GroupMap(0)  # in a sharded cluster, group 0 has the machines
     own._set_up()
     with own, ProgressLine(sys.stderr) as progress, spooled(fetch(own, progress)) as path:
         progress.clear()

@@ -1,7 +1,12 @@
-"""The arguments of a call to a machine, on a client's connection.
+"""Encodes the arguments of a call to a machine, so that they arrive with their types.
 
-They travel as one msgpack string. A node of release 0.6 takes only text and JSON, as from any Redis
-client, so there we refuse what would arrive changed.
+A command is a list of *words*: its name and its arguments. In RESP each word is a string, so 5 and
+"5" look the same. We therefore pack all arguments of a call into one msgpack string.
+
+A node of release 0.6 cannot unpack that, and most of this module is the fallback for it. Such a
+node takes text and JSON, as from any Redis client, and parses them by the parameter's annotation.
+That can change a value: for `int | str`, 5 arrives as "5". So we first parse doubtful arguments as
+the node would, and refuse the call rather than let it store something else.
 """
 
 from __future__ import annotations
@@ -29,7 +34,11 @@ Send = Callable[[list[Any], CommandKind], Future]
 
 
 def asking(machine: type[Machine], send: Send) -> Ask:
-    """Adapt a client's `send` to the function that `_calling.methods` expects."""
+    """Return the function through which the proxy `client[machine]` sends its calls.
+
+    It adds the caller's version to the command's name, as in "orders.add@2", so that a node on
+    which the command means something else refuses it. It then passes the words and kind to `send`.
+    """
     methods = shape_of(machine).methods.values()
     known = {method.name: (method.pinned, kind_of(machine, method)) for method in methods}
 
@@ -42,7 +51,10 @@ def asking(machine: type[Machine], send: Send) -> Ask:
 
 
 def packed(words: Sequence[Any]) -> list[Any]:
-    """A call's name, all its arguments in one word, and any trace. Raises CommandError."""
+    """Return the words of a packed call: name, arguments, and any OpenTelemetry trace context.
+
+    Raises CommandError if an argument cannot be encoded.
+    """
     name = words[0]
     traceparent = trace_of(words)
     trace = [] if traceparent is None else [traceparent]
@@ -59,6 +71,8 @@ def check_arguments(method: Method, words: Sequence[Any]) -> None:
     """
     for at, word in enumerate(words[1:]):
         parameter = method.parameters[at] if at < len(method.parameters) else method.more
+
+        # `read` would refuse a time in a named zone, although Python callers may pass one.
         if parameter is not None and not parameter.form.names_zone(word):
             parameter.read(word, is_typed=True)
 
@@ -66,11 +80,14 @@ def check_arguments(method: Method, words: Sequence[Any]) -> None:
 def written(method: Method, words: Sequence[Any]) -> list[Any]:
     """A call's words as text. Raises CommandError for an argument that would arrive changed."""
     check_arguments(method, words)
+
+    # Text has no None, so leave out trailing arguments for which None is the default anyway.
     defaults = [parameter.default for parameter in method.signature.parameters.values()]
     while len(words) > method.least + 1 and words[-1] is None:
         if len(words) > len(method.parameters) + 1 or defaults[len(words) - 2] is not None:
             break
-        words = words[:-1]  # omitting it means the same
+        words = words[:-1]
+
     sent = [words[0]]
     for at, word in enumerate(words[1:]):
         parameter = method.parameters[at] if at < len(method.parameters) else method.more
@@ -107,12 +124,17 @@ def _becomes_text(parameter: Parameter, word: Any) -> bool:
 
 
 def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
-    """JSON has bytes as base64. `Any` keeps that text, and pydantic takes it for the bytes."""
+    """Whether any bytes within `data` would be missing after a node has parsed its JSON, `text`.
+
+    JSON holds b"a" as "YQ==". A field of type `bytes` decodes that, but `Any` keeps the string, and
+    some of pydantic's types turn it into b"YQ==".
+    """
     before: list[bytes] = []
     after: list[bytes] = []
     replace_leaves(data, bytes, before.append)
     if not before:
         return False
+
     try:
         replace_leaves(form.plain(form.parse(text, CALL)), bytes, after.append)
     except DecodeError:  # the node will say what is wrong
@@ -121,7 +143,7 @@ def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
 
 
 def _spelled(word: bool, parameter: Parameter | None) -> int | str:
-    """True is sent as 1, unless that would arrive as a number."""
+    """Encode True as 1, or as "true" for a type such as `int | bool`, where 1 stays a number."""
     traits = None if parameter is None else parameter.form.traits
     is_mixed = traits and traits.hides_bools and not traits.kinds & {StrType, AnyType}
     return str(word).lower() if is_mixed else int(word)
