@@ -9,18 +9,22 @@ from pyraft_fast.machines._classes.machine import Machine
 
 def check_lease(seconds: float) -> None:
     """Refuse a lease that would end at once. Other libraries use 0 or -1 for "no time limit"."""
-    if not seconds > 0:
+    if not seconds > 0:  # unlike `<= 0`, this refuses NaN too
         raise CommandError(
             f"a lease must be longer than 0 seconds, not {seconds:g}; for long work, renew it"
         )
 
 
 def is_upgraded(machine: Machine) -> bool:
-    """Whether all nodes know the fields that release 0.7 has added. Until then they stay empty."""
+    """Whether the cluster has been upgraded to release 0.7 or later.
+
+    That release added fields to these machines, such as the queue's delays. A node of 0.6 would not
+    keep them up to date, so they must stay empty for as long as one may become the leader.
+    """
     return machine._work.store.level >= rules.REVISED_READY_WRITES
 
 
 def check_upgraded(machine: Machine, feature: str) -> None:
-    """Refuse a feature that needs those fields."""
+    """Raise CommandError, which names `feature`, unless the cluster `is_upgraded`."""
     if not is_upgraded(machine):
         raise CommandError(f"{feature} needs release 0.7 on all nodes, and then RAFT.UPGRADE")

@@ -8,6 +8,12 @@
         news = await node[Config].newer(news.version, wait=None)
 
 A watcher asks for the changes since the last version it saw, so it catches up after a disconnect.
+
+One counter numbers all changes, and only the latest change of each name is kept. A removed name
+stays, with the value None, because a watcher may ask about it at any later time:
+
+    set("a", "x"), set("b", "y"), remove("a")     versions 1, 2 and 3
+    newer(1)                                      News(3, {"b": "y", "a": None})
 """
 
 from __future__ import annotations
@@ -44,11 +50,12 @@ class Changed(RaftException):
 class Config(Machine):
     """Named values with version numbers."""
 
-    __raft_kind__ = "Config"  # a restore moves its numbers ahead; see `_commands.state.counters`
+    # This makes a restore from a backup skip ahead, so that no version is issued twice.
+    __raft_kind__ = "Config"
 
     entries: dict[str, Value]
     names: dict[int, str]  # each name, under its latest version
-    version: int = 0
+    version: int = 0  # the number of the latest change
 
     @write
     def set(self, name: str, value: str, expected: int | None = None) -> int:
@@ -65,6 +72,7 @@ class Config(Machine):
         before = 0 if known is None else known.version
         if expected is not None and expected != before:
             raise Changed(f"{name!r} is of version {before}, not {expected}")
+
         self.names.pop(before, None)
         self.version += 1
         self.names[self.version] = name
@@ -81,6 +89,8 @@ class Config(Machine):
         """Returns the changes since `version`, waiting up to `wait` seconds for one."""
         if version >= self.version:
             self.wait(wait, otherwise=News(version, {}))
+
+        # Versions that have been overwritten since are no longer in `names`, and are skipped.
         missed: Iterable[int] = range(version + 1, self.version + 1)
         if self.version - version > len(self.names):  # far behind: checking every name is faster
             missed = [one for one in self.names if one > version]

@@ -1,11 +1,18 @@
-"""Rate limits and quotas.
+"""Rate limits and quotas that hold across all servers.
 
     use = await node[Limits].use(user, limit=100, seconds=60)
     if not use.is_granted:
         raise TooManyRequests(retry_after=use.seconds)
 
-While nearly all requests are denied, those cost no log entries. A window starts with its first use,
-so up to twice the limit can pass around the moment when it ends.
+Usage is counted in fixed *windows*. A window is a counter that the first use creates, and that
+expires after `seconds`. So up to twice the limit can pass around the moment when it ends. A quota
+is a window that never ends.
+
+One name can have several windows, such as 10 a second and 1,000 an hour. A call finds its window by
+the length, or else by the time at which it ends.
+
+A denied request changes nothing. While nearly all requests are denied, `idle=True` lets the
+caller's node answer those without a log entry.
 """
 
 from __future__ import annotations
@@ -19,8 +26,10 @@ from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.ready._checks import is_upgraded
 
-WINDOWS_MAX: Final = 16  # that one name has open
-SAME_END_SECONDS: Final = 2.0  # allows for a caller's clock, its rounding and the way to the leader
+WINDOWS_MAX: Final = 16  # open windows per name
+
+# Two ends this close count as the same. That allows for a caller's clock, rounding and latency.
+SAME_END_SECONDS: Final = 2.0
 
 
 @dataclass
@@ -45,18 +54,20 @@ class Window:
 
     seconds: float | None  # None for a quota
     limit: int
-    is_first: bool  # its usage is in `used`
+    is_first: bool  # its counter is in `Limits.used`, and not in `further_used`
 
 
-UNKNOWN_WINDOW: Final = Window(0.0, 0, is_first=True)  # release 0.6 stored no lengths
+# Stands for a counter in `used` whose length was not recorded, as in the data of release 0.6.
+UNKNOWN_WINDOW: Final = Window(0.0, 0, is_first=True)
 
 
 class Limits(Machine):
     """Rate limits and quotas by name. Each length of window counts by itself."""
 
-    used: Table[str, Used]  # in one window of each name
-    further_used: Table[str, Used]  # in its other windows, under keys such as "3600.0 ann"
-    window_lengths: Table[str, list[Window]]  # by name; some of them may have ended
+    # The counters are in two tables, because release 0.6 knows only `used`, with one for each name.
+    used: Table[str, Used]
+    further_used: Table[str, Used]  # a name's other counters, under keys such as "3600.0 ann"
+    window_lengths: Table[str, list[Window]]  # each name's windows; some may have ended
 
     @write(idle=True)
     def use(self, name: str, limit: int, seconds: float | None = None, amount: int = 1) -> Use:
@@ -66,16 +77,18 @@ class Limits(Machine):
                 f"a window must be longer than 0 seconds, not {seconds:g}; for a limit that never "
                 "resets, leave `seconds` out"
             )
+
         window = self._find_window(name, seconds, limit)
         if window is None:
-            if amount > limit:
+            if amount > limit:  # it will never fit, so there is no time to retry after
                 return Use(False, limit, None)
             window = self._open_window(name, seconds, limit)
+
         table, key = self._usage_at(name, window)
         used = table[key]
         is_granted = used.amount + amount <= limit
         if is_granted:
-            used.amount = max(0, used.amount + amount)
+            used.amount = max(0, used.amount + amount)  # a negative amount gives units back
         return Use(is_granted, limit - used.amount, table.seconds_left(key))
 
     @write(grows=False)
@@ -92,6 +105,7 @@ class Limits(Machine):
         return max((used.amount for used in self._usages(name, seconds)), default=0)
 
     def _usages(self, name: str, seconds: float | None) -> list[Used]:
+        """Return the counter of the window of `seconds`, or all of a name's counters for None."""
         if seconds is None:
             windows = self._windows_of(name)
         else:
@@ -101,12 +115,13 @@ class Limits(Machine):
         return [table[key] for table, key in places]
 
     def _usage_at(self, name: str, window: Window) -> tuple[Table[str, Used], str]:
+        """Return the table and the key under which a window's counter is stored."""
         if window.is_first:
             return self.used, name
         return self.further_used, f"{window.seconds} {name}"
 
     def _windows_of(self, name: str) -> list[Window]:
-        """The windows that are open."""
+        """Return a name's open windows, which are those whose counters have not expired."""
         windows = []
         for window in self.window_lengths.get(name, []):
             table, key = self._usage_at(name, window)
@@ -117,6 +132,7 @@ class Limits(Machine):
         return windows
 
     def _find_window(self, name: str, seconds: float | None, limit: int | None) -> Window | None:
+        """Return the open window that a call means, if any. Only `use` has a `limit` to pass."""
         windows = self._windows_of(name)
         for window in windows:
             if window.seconds == seconds:
@@ -129,24 +145,30 @@ class Limits(Machine):
     def _continues(
         self, name: str, window: Window, seconds: float | None, limit: int | None
     ) -> bool:
-        """Whether a call belongs to a window that was not opened with the same `seconds`."""
-        if not is_upgraded(self):
+        """Whether a call belongs to a window that was not opened with the same `seconds`.
+
+        A daily limit may pass the seconds until midnight: 7,200 at 22:00, and 3,600 at 23:00. Both
+        calls mean the same window, which we recognize by its end and its limit.
+        """
+        if not is_upgraded(self):  # there is only one window for each name
             return True
+
         table, key = self._usage_at(name, window)
         left = table.seconds_left(key)
         if left is None or seconds is None or window.seconds is None:
-            return left == seconds
+            return left == seconds  # a quota matches only a quota
         if window == UNKNOWN_WINDOW:
-            return left <= seconds + SAME_END_SECONDS
-        # A daily limit may pass the seconds until midnight, which are fewer in each call.
+            return left <= seconds + SAME_END_SECONDS  # it may have been opened with this length
+
+        # A short window gets less tolerance, or limits for 1 and for 2 seconds would be merged.
         tolerance = min(SAME_END_SECONDS, window.seconds / 10)
         if not abs(seconds - left) <= tolerance:
             return False
         if limit is not None or self._work.store.level < rules.WINDOWS_BY_END:
             return limit == window.limit
 
-        # `give_back` and `amount` name no limit, so the end has to do. But if a window of 60
-        # seconds has just ended, they mean that one, and not an hour that has 60 seconds left.
+        # `give_back` and `amount` pass no limit, so we can only go by the end. But if a window of
+        # 60 seconds has just ended, `seconds=60` means that one, not an hour with 60 seconds left.
         return all(other.seconds != seconds for other in self.window_lengths[name])
 
     def _open_window(self, name: str, seconds: float | None, limit: int) -> Window:
@@ -156,7 +178,10 @@ class Limits(Machine):
                 f"{name!r} has {WINDOWS_MAX} windows of different lengths; pass the same `seconds` "
                 "in every call for one limit"
             )
-        length = None if seconds is None else float(seconds)  # as it is read back, for its key
+
+        # The length is part of the counter's key. It is stored as a float, so 60 must become 60.0
+        # now, or later calls would look under another key.
+        length = None if seconds is None else float(seconds)
         window = Window(length, limit, is_first=name not in self.used)
         table, key = self._usage_at(name, window)
         table[key] = Used()
@@ -166,18 +191,19 @@ class Limits(Machine):
         return window
 
     def _record_windows(self, name: str, windows: list[Window]) -> None:
-        """Keep the list until the last of them ends."""
-        self.window_lengths.pop(name, None)
+        """Store a name's list of windows, and let it expire with the last of them."""
+        self.window_lengths.pop(name, None)  # so that the new list inherits no expiry
         self.window_lengths[name] = windows
+
         longest = 0.0
         for window in windows:
             table, key = self._usage_at(name, window)
             left = table.seconds_left(key)
-            if left is None:
+            if left is None:  # a quota never ends, so the list stays
                 return
             longest = max(longest, left)
         self.window_lengths.expire(name, longest)
 
     def _seconds_left(self, name: str) -> float | None:
-        """For the `use` that replays old logs."""
+        """Return when a name's first window ends. Only the `use` in `_legacy.ready` calls this."""
         return self.used.seconds_left(name) if name in self.used else None

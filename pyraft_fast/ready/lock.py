@@ -1,7 +1,18 @@
-"""A lock for a block of code, in threads and coroutines.
+"""Holds a lock of the `Locks` machine for a block of code, in threads and coroutines.
 
-with Lock(node, "backup") as lock:                 # or: async with
-    upload(data, token=lock.token)
+    with Lock(node, "backup") as lock:                 # or: async with
+        upload(data, token=lock.token)
+
+This is no machine: it runs in the caller's process. Entering takes the lock under a random owner
+name. A thread or task then renews the lease three times per lease, and leaving releases the lock.
+
+We cannot know when exactly the cluster began a lease, only that it was after we asked. So we count
+from the request. If we ask for 10 seconds at 0:00 and get the answer at 0:02, `is_held` is true
+until 0:10, although the cluster may keep the lock for us until 0:12.
+
+If entering fails or is cancelled, our `take` may have succeeded unseen, or still be on its way.
+Others would then wait for a lock that nobody uses. So we *withdraw*, which releases the lock and
+makes the cluster refuse a late `take`.
 """
 
 from __future__ import annotations
@@ -30,10 +41,12 @@ from pyraft_fast.errors import (
 from pyraft_fast.ready.locks import Locks
 
 PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # temporary, e.g. during an election
-# A node of release 0.6 lacks that command, and a user may be allowed only the older ones.
+
+# After these errors from `withdraw`, we fall back on `release`. A node of release 0.6 lacks the
+# command, and a user's permissions may not include it.
 NO_WITHDRAW: Final = (CommandError, NoPerm, TryAgain)
 RETRY_SECONDS: Final = 0.1
-CLEANUP_SECONDS: Final = 1.0  # for which a cancelled task stays to see its lock freed
+CLEANUP_SECONDS: Final = 1.0  # how long a cancelled task waits for its lock to be freed
 
 _cleanups: Final[set[asyncio.Task[None]]] = set()  # asyncio keeps only weak references to tasks
 
@@ -60,6 +73,7 @@ class Lock:
     ) -> None:
         if not lease > 0:
             raise ConfigError(f"a lease must be longer than 0 seconds, not {lease!r}")
+
         self._in_use = threading.Lock()
         self._pid = os.getpid()  # of the process that `_in_use` and `_owner` belong to
         self.name, self.lease, self.wait = name, lease, wait
@@ -80,11 +94,14 @@ class Lock:
 
     @property
     def _is_inherited(self) -> bool:
+        """Whether this object was copied by a fork, so that its lock belongs to the parent."""
         return self._pid != os.getpid()
 
     # For threads
 
     def __enter__(self) -> Lock:
+        # A node has its blocking calls under `sync`, a Client blocks anyway, and AsyncClient
+        # cannot.
         if hasattr(type(self._cluster), "__aenter__") and not hasattr(self._cluster, "sync"):
             raise TypeError("this client is for coroutines: write `async with Lock(...)`")
         self._begin(getattr(self._cluster, "sync", self._cluster))
@@ -101,11 +118,14 @@ class Lock:
             finally:
                 self._end()
             raise
+
+        # Each block gets its own event, because the previous block's thread may still be running.
         self._ended = threading.Event()
         threading.Thread(target=self._renew, args=[self._ended], daemon=True).start()
         return self
 
     def _renew(self, ended: threading.Event) -> None:
+        """Renew the lease until `ended` is set. After an error, the next try comes sooner."""
         pause = self.lease / 3
         while not ended.wait(pause):
             asked, pause = steady_seconds(), min(RETRY_SECONDS, self.lease / 3)
@@ -190,6 +210,7 @@ class Lock:
     # For both
 
     def _begin(self, cluster: Any) -> None:
+        """Reset the state for a new block. Raises RuntimeError if another block is using it."""
         locks = cluster[Locks]
         if self._is_inherited:
             self._in_use = threading.Lock()
@@ -197,26 +218,32 @@ class Lock:
             self._pid = os.getpid()
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError(f"lock {self.name!r} is in use: make a Lock for each block of code")
+
         self._locks, self._owner, self.token = locks, uuid.uuid4().hex, 0
         self._is_known = self._was_uncertain = False
         self._patient_until = math.inf if self.wait is None else steady_seconds() + self.wait
 
     def _take(self) -> Any:
+        """Ask for the lock. Returns a token or None; under `async with`, an awaitable for that."""
         self._asked = steady_seconds()
         wait = None if self.wait is None else max(0, self._patient_until - self._asked)
         return self._locks.take(self.name, self._owner, self.lease, wait)
 
     def _took(self, token: int | None) -> None:
+        """Record the answer to a `take`. Raises NotFree if that is None."""
         if token is None:
             raise NotFree(f"lock {self.name!r} was not free within {self.wait} s")
-        # We count the lease from when we asked. After a long wait, little of it would be left, so
-        # we ask again; the holder gets an immediate answer.
+
+        # We count the lease from when we asked, so after a long wait little of it may be left. The
+        # caller then takes the lock once more, which gives its holder a fresh lease at once. If
+        # that returns the same token, we accept it however long it took, or a slow network would
+        # keep us asking forever.
         is_quick = steady_seconds() < self._asked + self.lease / 3
         self._is_known, self.token = is_quick or token == self.token, token
         self._until = self._asked + self.lease
 
     def _pause(self, error: RaftException) -> float:
-        """Return the delay before a (harmless) retry, or raise `error` if the wait is over."""
+        """Return the delay before the next `take`, or raise `error` if the wait is over."""
         if isinstance(error, Uncertain):
             self._was_uncertain = True
         if steady_seconds() > self._patient_until:

@@ -17,7 +17,7 @@ from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Leases
 from pyraft_fast.ready._checks import check_lease, is_upgraded
 
-WITHDRAWN_SECONDS: Final = 60  # longer than a call is on its way
+WITHDRAWN_SECONDS: Final = 60  # must outlast a `take` that is still on its way to the leader
 
 
 @dataclass(frozen=True)
@@ -31,18 +31,24 @@ class Holder:
 class Locks(Machine):
     """Named locks. Each owner must use a unique owner name."""
 
-    __raft_kind__ = "Locks"  # a restore moves its numbers ahead; see `_commands.state.counters`
+    # This makes a restore from a backup skip ahead, so that no token is issued twice.
+    __raft_kind__ = "Locks"
 
-    holders: Leases[str, Holder]
-    last_token: int = 0
-    withdrawn_owners: Leases[str, str]  # with the lock that each has given up on
+    holders: Leases[str, Holder]  # by the lock's name; a free lock has no item
+    last_token: int = 0  # one counter for all locks, so that a free lock needs no storage
+    withdrawn_owners: Leases[str, str]  # the lock that each owner has recently withdrawn from
 
     @write(waits=True)
     def take(self, name: str, owner: str, lease: float = 10, wait: float | None = 0) -> int | None:
-        """Takes a lock for `lease` seconds; returns its token, or nil after waiting `wait`."""
+        """Takes a lock for `lease` seconds; returns its token, or nil after waiting `wait`.
+
+        If the owner already holds the lock, it gets the same token and a fresh lease. So the call
+        is safe to repeat when its answer was lost.
+        """
         check_lease(lease)
-        if self.withdrawn_owners.get(owner) == name:
+        if self.withdrawn_owners.get(owner) == name:  # this call was overtaken by `withdraw`
             return None
+
         holder = self.holders.get(name)
         if holder is None:
             self.last_token += 1

@@ -9,6 +9,27 @@ Define one class per queue, and run workers on as many nodes as you like:
     while job := await node[Mail].take(lease=60, wait=None):
         send(job.body)
         await node[Mail].done(job.id, job.attempt)
+
+The life of a job
+-----------------
+Ids count up, so new jobs need no list: they are the ids above `begun`, up to `last`. For the
+others, the fields that hold a job's id tell its state:
+
+    state                    fields                      leaves it by
+    with a worker            taken, leases               done, give_back, or the lease's expiry
+    lease has expired        taken                       the next take, which moves it to `again`
+    given back with a delay  delay_ends, delay_alarms    the alarm's expiry
+    delay has ended          delay_ends                  a later take, which moves it to `again`
+    waiting once more        again                       take, ahead of all new jobs
+
+An expired item simply vanishes. That is why `leases` and `delay_alarms` each have a plain dict
+beside them: the ids that are only in the dict are those whose time is up.
+
+For the same reason, a job moves from `jobs` to `failed` as soon as its last attempt begins. If that
+worker dies, the job is already in the right place. It counts as failed once it has no lease.
+
+The number of an attempt identifies its lease. If the worker of attempt 1 was only slow, and calls
+`done` after attempt 2 has begun, it is refused.
 """
 
 from __future__ import annotations
@@ -42,7 +63,8 @@ class Job:
 class Queue(Machine):
     """A first-in, first-out queue. A job is delivered again if its lease expires."""
 
-    __raft_kind__ = "Queue"  # a restore moves its numbers ahead; see `_commands.state.counters`
+    # This makes a restore from a backup skip ahead, so that no job id is issued twice.
+    __raft_kind__ = "Queue"
 
     jobs: dict[int, Job]  # jobs with attempts left
     failed: dict[int, Job]  # jobs in or past their last attempt
@@ -51,8 +73,8 @@ class Queue(Machine):
     again: dict[int, bool]  # earlier jobs that are waiting
     taken: dict[int, bool]  # jobs with a lease, which may have expired
     leases: Leases[int, bool]  # jobs with a valid lease
-    attempts_per_retry: dict[int, int]  # of retried jobs: the attempts that they were put with
-    delay_ends: dict[int, float]  # jobs with a delay, which may have ended, in epoch seconds
+    attempts_per_retry: dict[int, int]  # the original `attempts` of jobs that `retry` has revived
+    delay_ends: dict[int, float]  # when each delay ends or has ended, in epoch seconds
     by_delay_end: Index[float] = Index("delay_ends")
     delay_alarms: Table[int, bool]  # jobs whose delay still runs; an expiry wakes the workers
 
@@ -126,6 +148,7 @@ class Queue(Machine):
         """Requeues a job after `delay` seconds, or marks it as failed after its last attempt."""
         if id not in self.leases or not self._is_at(id, attempt):
             return False
+
         del self.leases[id]
         if delay > 0 and id in self.jobs:
             check_upgraded(self, "a delay")
@@ -144,7 +167,8 @@ class Queue(Machine):
         if job is None or id in self.leases:
             return False
         if is_upgraded(self):
-            # A lease is known by its attempt, so no number may come twice: 1 to 5, then 6 to 10.
+            # Attempts 1 to 5 are followed by 6 to 10. If they began at 1 again, a worker that is
+            # still stuck in the old attempt 1 could end the lease of the new one.
             job.attempts += self.attempts_per_retry.setdefault(id, job.attempts)
         else:
             job.attempt = 0
@@ -171,12 +195,14 @@ class Queue(Machine):
         return len(self.delay_alarms)
 
     def _lease_jobs(self, count: int, lease: float) -> list[Job]:
+        """Requeue the jobs whose lease or delay has ended, and then lease up to `count` jobs."""
         check_lease(lease)
         for id in self._ended_leases():
             self._return(id)
         for id in self._ended_delays(count):
             del self.delay_ends[id]
             self.again[id] = True
+
         jobs = []
         for id in self._pop_waiting(count):
             job = self.jobs[id]
@@ -189,6 +215,7 @@ class Queue(Machine):
         return jobs
 
     def _pop_waiting(self, count: int) -> list[int]:
+        """Remove and return up to `count` waiting ids: requeued jobs first, and then new ones."""
         ids = list(islice(self.again, count))
         for id in ids:
             del self.again[id]
@@ -203,30 +230,43 @@ class Queue(Machine):
         return sorted(set(self.taken).difference(self.leases))
 
     def _ended_delays(self, count_max: int) -> list[int]:
+        """Return jobs whose delay has ended: normally the earliest `count_max` of them."""
         count = min(count_max, len(self.delay_ends) - len(self.delay_alarms))
         if not count:
             return []
+
+        # The index finds them without a scan. But it is sorted by wall-clock time, while alarms
+        # count durations. If the clock was set between two delays, the orders differ, and we scan.
         ids = self.by_delay_end.keys(limit=count)
-        if any(id in self.delay_alarms for id in ids):  # a corrected clock has upset the order
+        if any(id in self.delay_alarms for id in ids):
             return sorted(set(self.delay_ends).difference(self.delay_alarms))[:JOBS_MAX]
         return ids
 
     def _is_at(self, id: int, attempt: int) -> bool:
-        """Whether this is a job's latest attempt. It is 0 from `put` or `retry` until `take`."""
+        """Whether `attempt` is the job's latest. From `put` or `retry` until `take`, that is 0.
+
+        So `done(id, 0)` removes a job that nobody has taken. In that case this also changes the
+        state, to prepare for the removal.
+        """
         job = self.jobs.get(id) or self.failed.get(id)
         if job is None:
             return False
+
+        # A job that has all its attempts ahead of it has not been taken since `retry`.
         if job.attempts - job.attempt == self.attempts_per_retry.get(id):
             return attempt == 0
         if job.attempt != attempt:
             return False
-        # `done` is about to remove a job that nobody has taken, and `take` expects no gap.
+
+        # `take` expects every id above `begun` to exist. If `begun` is 3 and job 6 is about to be
+        # removed, we move 4 and 5 to `again`, and go on after 6.
         if id > self.begun and self._work.store.level >= rules.UNTAKEN_JOBS:
             self.again.update(dict.fromkeys(range(self.begun + 1, id), True))
             self.begun = id
         return True
 
     def _return(self, id: int) -> None:
+        """Requeue a job whose lease has ended, unless that was its last attempt."""
         del self.taken[id]
         if id in self.jobs:
             self.again[id] = True
@@ -247,7 +287,9 @@ class TypedJob(Generic[T]):
     attempt: int = 0  # the current attempt
 
 
-# Queue itself is not generic, because nodes of earlier releases compare its commands with theirs.
+# The overrides below exist for their annotations, which decide how values are checked and stored.
+# Queue itself cannot be generic, because nodes of earlier releases compare its commands with
+# theirs.
 class TypedQueue(Queue, Generic[T]):
     """A Queue whose bodies have a type of your choice: `class Mail(TypedQueue[Letter])`."""
 

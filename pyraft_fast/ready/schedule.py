@@ -9,6 +9,29 @@
 
 A run is delivered again if its lease expires. If it must never happen twice, call `done` before
 starting the work. Runs that were missed while no worker was running are merged into one.
+
+Sleeping and waking
+-------------------
+A job has one `Run` at a time. The job is *awake* if a worker can claim that run, and otherwise
+*asleep* until some time. A lease is just another sleep: `claim` puts the job to sleep until the
+lease ends, so it wakes again unless `done` comes first.
+
+To find the due jobs without looking at all others, we file sleeping jobs in *slots* of 0.1 seconds.
+A slot's number is its time in tenths of a second since 1970. Each slot has an item in `alarms` that
+expires at that time. This makes a waiting `claim` run again, and that wakes the slot's jobs.
+
+Adding a name to a stored list rewrites the list, and thousands of jobs may be due at midnight. So a
+slot is split into *parts* of up to 100 names, whose keys follow each other without gaps:
+
+    slots[slot]                    names 1 to 100
+    slots[slot + PART_STEP]        names 101 to 200
+    slots[slot + 2 * PART_STEP]    names 201 to 230
+
+Telling runs apart
+------------------
+A worker identifies its run by name and `due`. Suppose the 09:00 run of "mail" is replaced by
+another for 09:00 while a worker has it. That worker's `done` would complete the new run, which
+nobody has started. So `_plan` makes the new one due a microsecond later.
 """
 
 from __future__ import annotations
@@ -33,8 +56,8 @@ logger = get_logger(__name__)
 DAY_SECONDS: Final = 86_400
 SAME_TIME_SECONDS: Final = 0.001  # `_plan` may set a run some microseconds later
 SLOTS: Final = 10  # per second
-PART_NAMES_MAX: Final = 100  # in one item of `slots`, which each new name rewrites
-PART_STEP: Final = 2**42  # between the keys of a slot's items; beyond the year 9999
+PART_NAMES_MAX: Final = 100
+PART_STEP: Final = 2**42  # larger than the number of any slot up to the year 9999
 
 
 @dataclass
@@ -53,12 +76,15 @@ class Schedule(Machine):
     runs: dict[str, Run]
     awake: dict[str, bool]  # jobs that can be claimed
     asleep: dict[str, int]  # all others, with their key in `slots`
-    slots: dict[int, list[str]]  # the jobs in each slot; older levels leave moved ones there
+
+    # The names in each part. Old data may still list a job that has moved, so `asleep` decides.
+    slots: dict[int, list[str]]
     alarms: Table[int, bool]  # one per slot; its expiry wakes the waiting callers
-    passed: int = 0  # the last slot that was processed
+    passed: int = 0  # the last slot whose jobs have been woken
+
     claim_owners: dict[str, str]  # who has last claimed each job's current run
-    next_starts: dict[str, datetime]  # where new times begin, for jobs changed during a run
-    withdrawn_runs: Table[str, bool]  # cancelled or replaced while claimed; see `_withdraw`
+    next_starts: dict[str, datetime]  # the new `first` of jobs that were changed while claimed
+    withdrawn_runs: Table[str, bool]  # runs that were cancelled or replaced while claimed
 
     @write
     def every(
@@ -71,12 +97,16 @@ class Schedule(Machine):
     ) -> bool:
         """Schedules a recurring job; false if the same schedule already exists.
 
-        If only its times differ from those that `first` implies, `move` says whether they change.
-        By default they stay, with a warning. A run that has been claimed keeps its lease, and the
-        new times apply once it is done.
+        The first run is due at `first`, or else after `seconds`. If the job exists with the same
+        period and body, but runs at other times than `first` implies, `move` says whether to change
+        them. By default they stay, with a warning. A run that has been claimed keeps its lease, and
+        the new times apply once it is done.
         """
         if not seconds > 0:
             raise CommandError(f"a job cannot run every {seconds} s")
+
+        # The job is new, or has another period or body. Planning a claimed job anew would end its
+        # lease, and a second worker could run beside the first. So we leave that to `done`.
         known = self.runs.get(name)
         if known is None or (known.every, known.body) != (seconds, body):
             start = first or self.now + timedelta(seconds=seconds)
@@ -86,6 +116,8 @@ class Schedule(Machine):
             else:
                 self._plan(Run(name, start, seconds, body))
             return True
+
+        # The job is the same, except perhaps for its times.
         if first is None or _is_in_series(first, seconds, self.next_starts.get(name, known.due)):
             return False
         if move is None:
@@ -128,6 +160,7 @@ class Schedule(Machine):
         self._wake()
         if not self.awake:
             self.wait(wait, line="claim")
+
         run = self.runs[next(iter(self.awake))]
         self._sleep(run.name, self.now + timedelta(seconds=lease))
         if is_upgraded(self):
@@ -162,13 +195,17 @@ class Schedule(Machine):
             return False
         if is_upgraded(self) and self.claim_owners.get(name, "") != owner:
             return False
+
         if run.every is None:
             if self._remembers_withdrawn():
-                self.claim_owners.pop(name, None)  # a completed run needs no record
+                self.claim_owners.pop(name, None)  # or `cancel` would record it as withdrawn
             return self.cancel(name)
         if name in self.next_starts:
             self._move_run(run, self.next_starts[name], run.every)
             return True
+
+        # Skip the times that have passed: after an hourly run of 09:00 that is done at 11:30, the
+        # next one is due at 12:00.
         missed = max(0, (self.now - due).total_seconds() // run.every)
         run.due += timedelta(seconds=run.every * (missed + 1))
         self._plan(run)
@@ -193,13 +230,19 @@ class Schedule(Machine):
         """
         if not (self._remembers_withdrawn() and name in self.claim_owners):
             return
+
+        # A claimed job sleeps until its lease ends, so its slot tells that time.
         lease_end = self.asleep.get(name, 0) % PART_STEP / SLOTS
         key = _key_of(self.runs[name])
         self.withdrawn_runs.set(key, True, keep_expiry=False)
         self.withdrawn_runs.expire(key, max(0, lease_end - self.now.timestamp()) + DAY_SECONDS)
 
     def _move_run(self, run: Run, first: datetime, seconds: float) -> None:
-        """Give a job the times that begin at `first`, without making up for the past ones."""
+        """Move a job to the times `first`, `first + seconds`, and so on.
+
+        If `first` has passed, the job continues at the next of those times. But if it was overdue
+        and unclaimed, it gets the latest one that has passed, so that the move costs it no run.
+        """
         is_owed = run.due.timestamp() <= self.now.timestamp() and run.name not in self.claim_owners
         if first.timestamp() > self.now.timestamp():
             run.due = first
@@ -210,26 +253,38 @@ class Schedule(Machine):
         self._plan(run)
 
     def _plan(self, run: Run) -> None:
-        """`done` knows a run by its time, so the replacement of a due run gets a later one."""
+        """Make `run` its job's next run, end any claim, and let the job sleep until it is due.
+
+        This may add microseconds to `run.due`, to tell it from a run that a worker still has.
+        """
+        # Avoid the time of the run that we replace, if that is due and so may be with a worker.
         known = self.runs.get(run.name)
         is_other = known is not None and (known.every, known.body) != (run.every, run.body)
         if known and is_other and self._work.store.level >= rules.REPLACED_RUNS:
             due = known.due.timestamp()
             if due <= self.now.timestamp() and 0 <= due - run.due.timestamp() < SAME_TIME_SECONDS:
                 run.due = known.due + timedelta(microseconds=1)
+
+        # Also avoid the times of claimed runs that were removed earlier.
         while self._remembers_withdrawn() and _key_of(run) in self.withdrawn_runs:
-            # Adding resets `fold`, which would move a time in a repeated hour back by that hour.
+            # `fold` marks the second 02:30 of the night when summer time ends. Adding resets it,
+            # which would move the run back by an hour.
             run.due = (run.due + timedelta(microseconds=1)).replace(fold=run.due.fold)
+
         self.runs[run.name] = run
         self.claim_owners.pop(run.name, None)
         self.next_starts.pop(run.name, None)
         self._sleep(run.name, run.due)
 
     def _settle_zone(self, run: Run) -> None:
-        """Move a run to UTC, where `done` would go wrong in its named zone.
+        """Convert `run.due` to UTC if summer time would otherwise mislead `done`.
 
-        Python adds to such a time by the wall clock, which suits only whole days. And in the hour
-        that summer time skips or repeats, it does not equal the same instant in another zone.
+        In a zone such as Europe/Berlin, Python adds by the wall clock. That keeps a daily job at
+        03:00 all year, so periods of whole days keep their zone. But an hourly job would have a gap
+        of two hours in autumn.
+
+        Also, a time in the skipped or repeated hour never equals a time in another zone, not even
+        its own conversion to UTC. So `done` might not recognize the `due` that a worker sends.
         """
         is_named = not isinstance(run.due.tzinfo, timezone | None)
         is_naive = run.every is not None and run.due.tzinfo is None  # it counts as local time
@@ -239,21 +294,26 @@ class Schedule(Machine):
                 run.due = exact
 
     def _sleep(self, name: str, until: datetime) -> None:
+        """Move a job to the first slot at or after `until` that `_wake` has yet to visit."""
         self._settle_zone(self.runs[name])  # also in `claim`, for runs that release 0.5 stored
+
+        # If the clock was set back, `passed` lies in the future, and would delay the job till then.
         if self._work.store.level >= rules.CLOCK_SET_BACK:
             self.passed = min(self.passed, math.floor(self.now.timestamp() * SLOTS))
         slot = max(math.ceil(until.timestamp() * SLOTS), self.passed + 1)
+
         self.awake.pop(name, None)
         self._leave_slot(name)
         part = self._open_part(slot)
         self.asleep[name] = part if self._work.store.level >= rules.VACATED_SLOTS else slot
         self.slots[part] = [*self.slots.get(part, []), name]
+
         if slot not in self.alarms:
             self.alarms[slot] = True
             self.alarms.expire(slot, slot / SLOTS - self.now.timestamp())
 
     def _open_part(self, slot: int) -> int:
-        """The key under which a slot gets its next name. A full slot goes on in further items."""
+        """Return the key of the part that takes a slot's next name. It may not exist yet."""
         if len(self.slots.get(slot, [])) < PART_NAMES_MAX:
             return slot
         if self._work.store.level < rules.SPLIT_SLOTS:
@@ -262,11 +322,12 @@ class Schedule(Machine):
         return last if len(self.slots[last]) < PART_NAMES_MAX else last + PART_STEP
 
     def _last_part(self, slot: int) -> int:
+        """Return the key of a slot's last part, by a binary search for the first missing one."""
         parts = range(slot, 2**63, PART_STEP)
         return parts[bisect(parts, False, key=lambda part: part not in self.slots) - 1]
 
     def _leave_slot(self, name: str) -> None:
-        """Take a sleeping job out of its slot, which goes with its last job."""
+        """Take a sleeping job out of its slot. A slot that becomes empty loses its alarm too."""
         if self._work.store.level < rules.VACATED_SLOTS or name not in self.asleep:
             return
         part = self.asleep[name]
@@ -275,25 +336,30 @@ class Schedule(Machine):
         self.slots[part] = [other for other in self.slots[part] if other != name]
         if self.slots[part]:
             return
+
+        # The part is empty now. `_wake` stops at the first missing part, so we must leave no gap:
+        # the slot's last part takes the place of this one.
         slot = part % PART_STEP
         last = self._last_part(slot)
         names = self.slots.pop(last)
-        if last != part:  # the parts of a slot have no gaps
+        if last != part:
             self.slots[part] = names
             self.asleep.update({other: part for other in names if self.asleep.get(other) == last})
-        elif part == slot:
+        elif part == slot:  # it was the only part
             self.alarms.pop(slot, None)
 
     def _wake(self) -> None:
+        """Move the jobs of all slots whose time has come from `asleep` to `awake`."""
         now = math.floor(self.now.timestamp() * SLOTS)
         slots: Iterable[int] = range(self.passed + 1, now + 1)
         if now - self.passed > len(self.slots):  # far behind: checking every slot is faster
             slots = sorted(slot for slot in self.slots if slot <= now)
+
         for slot in slots:
             part = slot
             while part in self.slots:
                 for name in self.slots.pop(part):
-                    if self.asleep.get(name) in (slot, part):
+                    if self.asleep.get(name) in (slot, part):  # otherwise it was moved or cancelled
                         del self.asleep[name]
                         self.awake[name] = True
                 part += PART_STEP
@@ -314,6 +380,7 @@ def _last_in_series(first: datetime, seconds: float, until: datetime) -> datetim
 
 
 def _is_in_series(first: datetime, seconds: float, due: datetime) -> bool:
+    """Whether `due` is a whole number of periods away from `first`, within a millisecond."""
     nearest = _last_in_series(first, seconds, due + timedelta(seconds=SAME_TIME_SECONDS))
     return due.timestamp() - nearest.timestamp() < SAME_TIME_SECONDS
 
