@@ -1,4 +1,8 @@
-"""Keeps a debugger out of the repeated runs of a handler, so that a test stops in it once."""
+"""Keeps a debugger out of the repeated runs of a handler, so that a test stops in it once.
+
+One command runs on three nodes and in two replays. A `breakpoint()` in its handler would stop in
+each of them, and fail in the twin process, which has no terminal.
+"""
 
 from __future__ import annotations
 

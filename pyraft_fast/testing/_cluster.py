@@ -2,6 +2,10 @@
 
 Nothing blocks and nothing runs in the background. A command takes the same path as on real nodes,
 through one node and the log into the data of all, and its reply is ready when the call returns.
+
+`Cluster` owns the parts: a `Timeline` (the loop and clock), a `Group` (the log and the leader), a
+replica for each node, and the `History` that compares them. Most methods take the lock, change one
+of these, and then run the loop until the nodes have reacted.
 """
 
 from __future__ import annotations
@@ -54,6 +58,8 @@ from pyraft_fast.testing._report import Differs, text_of
 from pyraft_fast.testing._timeline import BEGINNING, Timeline
 
 M = TypeVar("M", bound=Machine)
+
+# The timers of these classes repeat forever, so the timeline must not count them as pending work.
 POLLERS: Final = (ApplyStall, Expiry, Memory, NodeService, Readiness)
 UNSEEN: Final = (
     "so its commands were not run in another process, which would reveal a dependence on the "
@@ -75,10 +81,11 @@ class Cluster:
     def __init__(
         self, *machines: type[Machine], nodes: int = 3, handlers: Handlers | None = None
     ) -> None:
-        stop_script()
-        ReadBack.checks_all = True
+        stop_script()  # in the twin process, importing the user's script ends here
+        ReadBack.checks_all = True  # check that every stored value reads back equal, not a sample
         if nodes < 1:
             raise ConfigError(f"a cluster needs at least one node, not {nodes}")
+
         self._lock = threading.RLock()
         self._test_thread = threading.get_ident()
         self._timeline = Timeline(POLLERS)
@@ -87,8 +94,12 @@ class Cluster:
         self._program = ProgramCode(self._is_used)
         self._folder: tempfile.TemporaryDirectory[str] | None = None
         self._snapshot = Checkpoint()  # the newest
-        self._held: dict[RaftNode, int] = {}  # nodes that the test has, which outlive restarts
-        self._restores: list[Callable[[], None]] = []  # of the nodes that were replaced
+
+        # The node objects that the test has got hold of, with their numbers. A restart builds new
+        # nodes, and points these objects at them.
+        self._held: dict[RaftNode, int] = {}
+        self._restores: list[Callable[[], None]] = []  # each undoes one `replace`
+
         self._program.update(table_of(handlers or ()))
         for kind in machines:
             self._program.add(kind)
@@ -97,7 +108,7 @@ class Cluster:
         self.settle()
 
     def _is_used(self, name: str) -> bool:
-        """Whether the log has a command."""
+        """Whether a command of this name has been applied."""
         return any(step.name == name for step in self._history.done)
 
     def _start(self, number: int, saved: Checkpoint) -> InProcessReplica:
@@ -108,7 +119,11 @@ class Cluster:
         return replica
 
     def _migrate(self) -> None:
-        """Record the schemas, and run the migrations that are due."""
+        """Record the schemas, and run the migrations that are due.
+
+        A real leader does this by itself over time. Here we propose its entries one by one, so that
+        the migration is complete on return, and its errors reach the test.
+        """
         versions = self.leader.node.machines.versions
         for words in versions.local_entries():
             self.leader.shard.proposer.write_ahead(words, SYSTEM_TARGET)
@@ -149,6 +164,7 @@ class Cluster:
         return answer
 
     def _call(self, words: list[Any]) -> Future:
+        """Submit a machine's command, marked with the version of the caller's class."""
         return self.leader.node.machines.submit_pinned(self._submit, words)
 
     def _submit(self, words: Sequence[Any]) -> Future:
@@ -192,22 +208,27 @@ class Cluster:
             seconds = seconds.total_seconds()
         if seconds < 0:
             raise ValueError("time cannot go back")
+
         with self._lock:
             until = self._timeline.seconds + seconds
             while self._step(until):
                 continue
             self._timeline.seconds = max(self._timeline.seconds, until)
-            self._group.append(_entry.KIND_NOOP)  # it advances the log's clock
+            self._group.append(_entry.KIND_NOOP)  # the nodes take the cluster's time from entries
             self.settle()
 
     def _step(self, until: float) -> bool:
-        """Advance to the next event. Returns False if there is none before `until`."""
+        """Advance to the next timer or expiry. Returns False if there is none before `until`."""
         due = self._next_expiry
         at = min(due, self._timeline.next_timer)
         if at >= until:
             return False
+
         self._timeline.seconds = max(self._timeline.seconds, at)
-        if due <= at:  # the leader polls for that, and starts with a check
+
+        # The leader finds expired items by polling, and polls do not run here. Switching its expiry
+        # off and on makes it look at once.
+        if due <= at:
             self.leader.shard.expiry.lead(False)
             self.leader.shard.expiry.lead(True)
         self._settle()
@@ -215,7 +236,10 @@ class Cluster:
 
     @property
     def _next_expiry(self) -> float:
-        """When the leader will remove the next item. That takes an entry, and so a majority."""
+        """When the leader will remove the next expired item, in seconds of the timeline.
+
+        That takes a log entry, so without a majority the result is infinity.
+        """
         due_ms = self.leader.node.store.databases.next_deadline_ms()
         if due_ms is None or not self._group.has_majority:
             return math.inf
@@ -270,12 +294,19 @@ class Cluster:
         for kind in machines:
             for cls in classes_of(kind).values():
                 shape_of(cls)  # raises before any node has stopped
+
         with self._lock:
-            with contextlib.suppress(CommandError):  # an earlier upgrade was refused, and said so
+            # Record the old schemas, from which the migration will start. If an earlier upgrade was
+            # refused, this fails again, but that must not block the corrected one.
+            with contextlib.suppress(CommandError):
                 self._migrate()
             self.check()
+
             names = {kind.machine_name: kind for kind in machines}
             known = [names.pop(machine.machine_name, machine) for machine in self._program.machines]
+
+            # The old entries cannot be compared under the new program, so the log and the history
+            # begin anew from a snapshot.
             base = self._write_snapshot()._replace(done=0)
             self._group.entries = RecordedEntries(base)
             self._history, self._snapshot = History(), base
@@ -289,11 +320,13 @@ class Cluster:
         for old in self._replicas:
             old.abort()
             self._program.dismiss(old.node)
+
         for place, old in enumerate(self._replicas):
             saved = snapshots[place] if place < len(snapshots) else self._group.entries.base
             old.successor = self._replicas[place] = self._start(old.number, saved)
         for node, number in self._held.items():
             become(node, self._replica(number).node)
+
         self._group.elect(self._group.leader)
         self.settle()
 
@@ -338,9 +371,13 @@ class Cluster:
             self._settle()
 
     def wait_for(self, future: Reply, seconds: float | None) -> bool:
-        """Advance the clock until the future is done.
+        """Advance the clock until the future is done, and return True.
 
-        Returns False in another thread than the test's, if only a write can end the wait.
+        A command that blocks without a timeout may need somebody else's write. In a background
+        thread we return False, and the caller really waits, since the test may still write. In the
+        test's own thread that would hang, so we raise RaftException once no timer is left.
+
+        Raises NoAnswer if the answer would take more than `seconds` of simulated time.
         """
         with self._lock:
             until = math.inf if seconds is None else self._timeline.seconds + seconds
@@ -349,6 +386,7 @@ class Cluster:
                     return False
                 if self._timeline.thread:
                     raise RaftException("a handler or callback must not wait for a command")
+
                 at = min(self._next_expiry, self._timeline.next_timer)
                 if at > until:
                     raise NoAnswer(f"no answer within {seconds} s of the cluster's time")
@@ -357,11 +395,14 @@ class Cluster:
                         f"{future.cmd[0]} would wait forever: write first, or call it with "
                         "`cluster.later`, write, and then get the answer"
                     )
-                self._step(at + ENTRY_SECONDS)
+                self._step(at + ENTRY_SECONDS)  # the limit is exclusive
             return True
 
     def run_until_blocked(self, future: Reply) -> float:
-        """Advance the clock until a command is answered or blocks. Returns how long it blocks."""
+        """Advance the clock until a command is answered, or blocks to wait for a change.
+
+        Returns the seconds until that wait times out, or infinity if there is no such timeout.
+        """
         with self._lock:
             while not future.done() and future.blocked_until() is None:
                 if not self._step(self._timeline.next_timer + ENTRY_SECONDS):
@@ -370,10 +411,13 @@ class Cluster:
             return math.inf if until is None else until - self._timeline.seconds
 
     def _settle(self) -> None:
-        """Run until nothing is left to do at the current time."""
-        if self._timeline.thread:  # a callback is asking, and the loop goes on after it
+        """Run the loop, without polls, until it is idle. Raises RaftException if a node failed."""
+        if self._timeline.thread:  # we are inside the loop, which goes on when we return
             return
         self._timeline.run()
+
+        # A node turns anything that a handler raises into an error reply. But Ctrl-C or
+        # `pytest.fail` is meant for the test, so we raise it again here.
         ended, self._history.ended = self._history.ended, None
         if ended is not None:
             raise ended
@@ -398,13 +442,17 @@ class Cluster:
 
     def _replay(self) -> None:
         """Run the log from its beginning on a new node, here and in another process."""
+        # Start the twin first, so that both replays run in parallel. It is only needed if there are
+        # handlers: a replay stores the results of machines' writes without running them.
         twin = None
-        if self._program:  # only plain handlers run on every node
+        if self._program:
             with self._warning():
                 places = self._program.places()
                 twin = elsewhere()
                 twin.begin(places, self._group.entries)
+
         play(self._program, self._group.entries, self._history, "on a new node")
+
         if twin is not None:
             with self._warning():
                 for number, done in enumerate(twin.done()):
@@ -472,7 +520,7 @@ class AtOnce(Proxy):
 
 
 class Later:
-    """See `Cluster.later`."""
+    """The value of `cluster.later`, whose calls return futures instead of waiting."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster

@@ -1,4 +1,9 @@
-"""Compares the nodes after a test, so that a difference fails the test, not its teardown."""
+"""Compares the nodes after a test, so that a difference fails the test, not its teardown.
+
+The obvious place for the comparison is the end of the fixture. But pytest would then count the test
+as passed, and report a separate error. So the fixture leaves its cluster in the test's stash, and a
+hook around the test function compares it.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,14 @@
-"""Consensus for a test cluster: one log in memory, and a leader that the test chooses.
+"""Stands in for Raft in a test cluster: one log in memory, and a leader that the test chooses.
 
-An entry is committed as soon as it is appended. Raft itself does not run.
+A real node sends batches of writes to its consensus process, and reads the committed entries back
+from a ring buffer. `InMemoryConsensus` offers one node the same interface. Behind it, all nodes
+share one `Group`, which commits an entry as soon as it is appended.
+
+The only network fault is that nodes are *cut* off. Such a node can append nothing, and gets no
+entries until it is back. So logs never diverge, and there is nothing to vote on.
+
+Events reach a node through the timeline, never by a direct call. As with a real consensus process,
+a node therefore gets no answer while it is still making the request.
 """
 
 from __future__ import annotations
@@ -18,10 +26,12 @@ from pyraft_fast.errors import ClusterDown, MembershipError, RaftException
 from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
 from pyraft_fast.testing._timeline import Timeline
 
-CLUSTER: Final = 1
+CLUSTER: Final = 1  # the cluster's id
 PORT: Final = 5010
-ENTRY_SECONDS: Final = 0.001  # between two entries
-ABOUT_LEADING: Final = (PREFIX, CANDIDACY_PREFIX, KEEP_LEAD)  # notes that only Raft reads
+ENTRY_SECONDS: Final = 0.001  # each entry advances the clock by this much
+
+# The prefixes of messages about which node is fit to lead. Only Raft reads those, so we drop them.
+ABOUT_LEADING: Final = (PREFIX, CANDIDACY_PREFIX, KEEP_LEAD)
 
 
 def addr_of(number: int) -> str:
@@ -30,7 +40,11 @@ def addr_of(number: int) -> str:
 
 
 class Group:
-    """The log and the roles of all nodes. A node's number is its id and its incarnation."""
+    """The log and the roles of all nodes.
+
+    Nodes are numbered from 1. The number serves as a node's id, and also as its incarnation, which
+    a real node draws at random when it creates its files.
+    """
 
     def __init__(self, timeline: Timeline, size: int) -> None:
         self.timeline = timeline
@@ -40,9 +54,12 @@ class Group:
         self.cut: set[int] = set()
         self._seeds = Random(0)
         self.leader, self.term, self.starts = 1, 0, 1
+
+        # The first entry lists the members. Unlike `append`, we leave the clock alone. The nodes
+        # then see a cluster that is being founded right now, and enable all features of this
+        # release.
         voters = [[str(number), addr_of(number), number, "voter"] for number in self.numbers]
         founding = packb([CLUSTER, voters, [], None])
-        # No time passes, so that the nodes see themselves as founders and choose the newest level.
         self.entries.add(_entry.KIND_CONFIG, self.term, self.next_time_ms(), 0, founding)
 
     @property
@@ -51,7 +68,7 @@ class Group:
         return 2 * len(self.cut) < len(self.numbers)
 
     def new_seed(self) -> bytes:
-        """Stands in for the operating system, so that a test draws the same numbers each time."""
+        """Return a seed for the commands' random numbers, the same in every run of a test."""
         return self._seeds.randbytes(SEED_BYTES)
 
     def next_time_ms(self) -> int:
@@ -59,14 +76,20 @@ class Group:
         return self.timeline.epoch_ms(ENTRY_SECONDS)
 
     def append(self, kind: int, *what: Any) -> None:
-        """Commit an entry, if there is a majority; see `RecordedEntries.add`."""
+        """Commit and deliver an entry, or drop it if there is no majority.
+
+        The further arguments are the count, payload and session of `RecordedEntries.add`.
+        """
         if self.has_majority:
             self.entries.add(kind, self.term, self.next_time_ms(), *what)
             self.timeline.seconds += ENTRY_SECONDS
             self.deliver()
 
     def deliver(self) -> None:
-        """Publish the log on every reachable node, the leader first: the test sees its errors."""
+        """Give every reachable node the entries that it lacks.
+
+        The leader comes first, so that a command's first run is the one whose result the test sees.
+        """
         for number in sorted(self.members.keys() - self.cut, key=self.leader.__ne__):
             self.members[number].catch_up()
 
@@ -76,13 +99,14 @@ class Group:
         self.leader = number or next((at for at in order if at not in self.cut), self.leader)
         self.term += 1
         self.report_roles()
-        # The first entry of a term pauses leases, and the second resumes them. Left to the leader,
-        # that could wait for a poll, and so until after the test has let hours pass.
+
+        # The time of `Leases` tables stands still from a term's first entry until its second. The
+        # leader might add the second only at its next poll, after the test has let hours pass.
         self.append(_entry.KIND_NOOP)
         self.append(_entry.KIND_NOOP)
 
     def set_cut(self, cut: set[int]) -> None:
-        """Disconnect exactly these nodes."""
+        """Disconnect exactly these nodes. A majority that has no leader begins a new term."""
         had_majority, self.cut = self.has_majority, cut
         if self.has_majority and (self.leader in cut or not had_majority):
             self.elect(0 if self.leader in cut else self.leader)
@@ -91,7 +115,7 @@ class Group:
             self.deliver()
 
     def role_of(self, number: int) -> RoleStatus:
-        """A node without a majority knows no leader, as a real one does after a moment."""
+        """Return a node's role. Without a majority it knows no leader, like a real node."""
         if number in self.cut or not self.has_majority:
             return RoleStatus("candidate", self.term, "", "", False)
         role = "leader" if number == self.leader else "follower"
@@ -106,27 +130,32 @@ class Group:
 
 
 class InMemoryConsensus:
-    """One node's side of a group; see `_server.consensus.Consensus`."""
+    """One node's link to the group. It implements the protocol `_server.consensus.Consensus`."""
 
-    shortcut = None
+    shortcut = None  # other threads cannot bypass the loop to propose
     pid = 0
 
     def __init__(
         self, group: Group, number: int, saved: Checkpoint, loop: object, events: ConsensusEvents
     ) -> None:
         self._group, self._number, self.events = group, number, events
-        self._ring: list[bytes] = []
-        self._published: int | None = None  # unknown until the node has loaded its snapshot
+        self._ring: list[bytes] = []  # records that the node has yet to take
+
+        # The index of the last entry put into the ring; None until the node has loaded its
+        # snapshot.
+        self._published: int | None = None
         self.post = group.timeline.call_soon
         group.members[number] = self
         ready = Ready(CLUSTER, str(number), number, group.starts, saved.path, saved.last)
         self.post(events.ready, ready)
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
+        """Commit a batch. The result is False, since no more commands can be added to it."""
         self.pass_on(Computed(self._number, start, batch, count, 0, payload))
         return False
 
     def pass_on(self, *batches: Uncomputed | Computed) -> None:
+        """Commit batches, or send them to the leader's write pipeline if it has yet to run them."""
         group = self._group
         for batch in batches:
             if isinstance(batch, Uncomputed):
@@ -136,10 +165,12 @@ class InMemoryConsensus:
                 group.append(_entry.KIND_COMMANDS, batch.count, batch.payload, session)
 
     def read(self, context: int, by_lease: bool) -> None:
+        """Tell the node which index a linearizable read must wait for: the end of the log."""
         index, now_ms = self._group.entries.last, self._group.timeline.epoch_ms()
         self._publish([_entry.seal(_entry.KIND_READ, index, 0, now_ms, 0, 0, context, 0, b"")])
 
     def applied(self, index: int) -> None:
+        """Begin to deliver entries, now that the node has loaded its state up to `index`."""
         self._published = index
         self._group.deliver()
 
@@ -159,10 +190,15 @@ class InMemoryConsensus:
         return records
 
     def sleep(self) -> bool:
+        """Return whether the node may go idle, because it has taken all records."""
         return not self._ring
 
     def digests(self, nid: str, note: bytes) -> None:
-        """Notes reach cut nodes too, so that a test can add a handler while some are cut."""
+        """Send a message to node `nid`, or to all others if that is "".
+
+        Nodes agree on new handlers through these messages. They reach cut nodes too, so that a test
+        can add a handler while some are cut.
+        """
         if note.startswith(ABOUT_LEADING):
             return
         for number, member in self._group.members.items():
@@ -170,6 +206,7 @@ class InMemoryConsensus:
                 self.post(member.events.digests, str(self._number), note)
 
     def request(self, request_id: int, request: ConsensusRequest) -> None:
+        """Report the status or transfer the leadership. Changes of membership are refused."""
         try:
             if request.name not in ("status", "transfer"):
                 raise MembershipError(
@@ -210,7 +247,7 @@ class InMemoryConsensus:
         }
 
     def _decline(self, *_: object) -> Any:
-        """There are no leases, mailbox, files or process, and the log is never shortened."""
+        """Do nothing, for the methods about read leases, shared memory, files and the process."""
 
     add = is_behind = lease = snapshot_taken = fetch = clock = set_has_waiters = _decline
     release = shutdown = kill = close = _decline

@@ -1,4 +1,8 @@
-"""Replays a log in the twin: a process with a different hash seed, clock and environment.
+"""Starts the twin process, and has it replay a test's log.
+
+The nodes of a test cluster share one interpreter. So they agree on the order of a set, on global
+variables and on the environment, where real nodes would not. A handler that depends on these only
+shows in another process. `_twin` is that process's side, and describes the messages.
 
 All tests in a process share one twin. It starts on first use, imports the program's modules by
 name, and exits with this process.
@@ -41,6 +45,7 @@ class TwinProcess:
         theirs, mine = os.pipe()
         back, answers = os.pipe()
         self._line, self._answers = Connection(mine, readable=False), Connection(back)
+
         hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
         self._process = subprocess.Popen(
             [sys.executable, "-m", "pyraft_fast.testing._twin", str(theirs), str(answers)],
@@ -60,7 +65,10 @@ class TwinProcess:
         os.close(answers)
 
     def begin(self, places: Places, entries: RecordedEntries) -> None:
-        """Send the twin a log to replay; `done` fetches the results. Raises NotRun."""
+        """Send the twin a log to replay, and where to import the program from. Raises NotRun.
+
+        The caller must read all of `done` before it sends another log.
+        """
         try:
             self._line.send_bytes(packb([sys.path, *places, entries.base]))
             for block in blocks(entries.records):
@@ -69,9 +77,9 @@ class TwinProcess:
             raise self._ended() from None
 
     def done(self) -> Iterator[CommandResult]:
-        """The result of each command in the twin. Raises NotRun."""
+        """Yield the result of each command in the twin, in log order. Raises NotRun."""
         for part in parts_of(iter(self._receive, END)):
-            name, answer, held, added = unpackb(part)
+            name, answer, held, added = unpackb(part)  # tuples in keys arrive as lists
             found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}
             yield CommandResult(name, answer, found, [hashable(key) for key in added])
 
@@ -88,6 +96,7 @@ class TwinProcess:
             raise self._ended() from None
 
     def _ended(self) -> NotRun:
+        """Clean up after a twin that has died, and return the error to raise."""
         self.close()
         return NotRun(f"the replay process exited with status {self._process.returncode}")
 
@@ -106,12 +115,13 @@ class TwinProcess:
 
 
 def other_zone() -> str:
-    """A time zone whose date and hour both differ from ours."""
+    """Return a value for TZ in which both the date and the hour differ from ours."""
+    # Going 13 hours forward in the afternoon, or back in the morning, always crosses midnight.
     ahead = -time.timezone // 3600 + (13 if time.localtime().tm_hour >= 12 else -13)
-    return f"TWIN{-ahead:+d}"
+    return f"TWIN{-ahead:+d}"  # POSIX counts hours west of Greenwich
 
 
-_running: list[TwinProcess] = []
+_running: list[TwinProcess] = []  # at most one
 
 
 def elsewhere() -> TwinProcess:

@@ -1,4 +1,9 @@
-"""The log of a test cluster: all entries since the start, or since a snapshot."""
+"""The log of a test cluster: all entries since the start, or since a snapshot.
+
+It is one list in memory that all nodes read, with records in the format of a real log. Snapshots do
+not shorten it, because it is replayed after the test. Only `Cluster.upgrade` begins a new one, on
+top of a snapshot, since the old entries belong to the old program.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +16,11 @@ LOG_BYTES_MAX: Final = 1 << 30
 
 
 class Checkpoint(NamedTuple):
-    """A snapshot, its last entry, and how many commands of the history are in it."""
+    """A state from which a node can start: a snapshot, or by default the empty state."""
 
-    path: str = ""  # empty for the start of the log
-    last: int = 0
-    done: int = 0
+    path: str = ""  # the snapshot's file
+    last: int = 0  # the index of the last entry that it includes
+    done: int = 0  # how many commands of the `History` it includes; an entry may hold several
 
 
 class RecordedEntries:
@@ -44,7 +49,12 @@ class RecordedEntries:
         payload: bytes = b"",
         session: tuple[int, int, int] = (0, 0, 0),
     ) -> None:
-        """Append an entry. `session` is its (origin, start, batch)."""
+        """Append an entry whose `payload` holds `count` commands.
+
+        `session` identifies the batch, so that nodes apply it only once: the sender's incarnation,
+        how often that node has started, and the batch's number. Raises ConfigError if the log has
+        grown too large.
+        """
         record = _entry.seal(kind, self.last + 1, term, time_ms, *session, count, payload)
         self._bytes += len(record)
         if self._bytes > LOG_BYTES_MAX:

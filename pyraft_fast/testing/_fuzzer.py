@@ -1,4 +1,10 @@
-"""Generates command sequences with hypothesis, and shrinks the ones that fail."""
+"""Looks for bugs in machines by running random sequences of their commands.
+
+Many bugs need an order of events that nobody thought of, such as cancelling an order twice with a
+restart in between. `commands` builds a hypothesis strategy for such sequences from the machines'
+signatures. `fuzz` runs each sequence on a new cluster. If one fails, hypothesis shrinks it, and we
+print the result as a test that the user can paste.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +38,9 @@ EVENTS: Final = (
     ClusterEvent("pass_time", (1,)),
     ClusterEvent("pass_time", (3600,)),
 )
-ANSWERS: Final = (LookupError, ValueError)  # allowed exceptions: clients get them as errors
+
+# By default, these count as a command's way to refuse bad arguments, and not as bugs.
+ANSWERS: Final = (LookupError, ValueError)
 
 
 class Fails(AssertionError):
@@ -52,6 +60,7 @@ def commands(
     writes = [_calls(*method, own) for method in methods if method[2].is_write]
     reads = [_calls(*method, own) for method in methods if not method[2].is_write]
     steps = st.one_of(*writes * WRITES_FOR_ONE, *reads, st.sampled_from(EVENTS))
+
     # hypothesis makes lists of about five elements, too few for many bugs, so we join several.
     parts = [st.lists(steps, max_size=steps_max // PARTS) for _ in range(PARTS)]
     return st.tuples(*parts).map(lambda some: [*chain(*some)])
@@ -63,14 +72,15 @@ def _calls(kind: type[Machine], name: str, method: Method, own: Own) -> Strategy
     args: Strategy = st.one_of(
         *(st.tuples(*known[:count]) for count in range(method.least, len(known) + 1))
     )
-    if method.more is not None:
+    if method.more is not None:  # it has `*args`, which can only follow all other arguments
         more = st.lists(_arguments(method, method.more, own), max_size=MORE_MAX).map(tuple)
         args = st.one_of(args, st.tuples(st.tuples(*known), more).map(lambda both: sum(both, ())))
     return args.map(lambda args: CommandStep(kind, name, args))
 
 
 def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
-    """Values for one parameter that its constraints allow."""
+    """Return a strategy for one parameter, without values that a node would refuse outright."""
+    # `form.kind` is the parameter's type, and `intake` runs its constraints and validators.
     form, intake = parameter.form, parameter.intake
     if parameter.name in own:
         return own[parameter.name]
@@ -84,6 +94,7 @@ def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
             return False
         return True
 
+    # Filtering alone would rarely hit a narrow range, so pass on the bounds in `Annotated` too.
     annotation = method.signature.parameters[parameter.name].annotation
     is_annotated = get_origin(annotation) is Annotated
     return values_of(annotation if is_annotated else form.kind, own).filter(is_accepted)
@@ -108,6 +119,7 @@ def fuzz(
     Cluster(*machines).close()  # report an invalid machine directly
     for machine in machines:
         _warn_of_commands_without_arguments(machine, values or {})
+
     failed: list[tuple[list[Step], BaseException]] = []
 
     def try_steps(steps: list[Step]) -> None:
@@ -146,14 +158,14 @@ def fuzz(
             phases=(Phase.generate, Phase.shrink),
         )(test)()
     except Exception:
-        if not failed:
+        if not failed:  # generating has failed, and not a sequence
             raise
         steps, error = failed[-1]  # hypothesis ends with the shortest
         raise Fails(f"{reason_of(error)}\n\n{test_of(steps)}") from cause_of(error)
 
 
 def _warn_of_commands_without_arguments(machine: type[Machine], own: Own) -> None:
-    """A command whose checks refuse all generated arguments would pass without having run."""
+    """Warn of commands whose checks refuse all generated arguments: they would pass untested."""
     options = settings(derandomize=True, database=None, phases=(Phase.generate,))
     for name, method in shape_of(machine).methods.items():
         try:
@@ -175,7 +187,8 @@ def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any
         if not isinstance(error.__cause__, raises):
             raise
     except RaftException as error:
-        # We raise a plain CommandError about a mistake in the program.
+        # A program refuses a command on purpose with its own subclass of RaftException. These two
+        # classes are how a node reports a mistake in the program.
         if type(error) in (CommandError, UnknownCommand) and not isinstance(error, raises):
             raise
     return None

@@ -2,6 +2,10 @@
 
 The first replica to apply an entry sets the reference. Every later run is compared with it: on
 other replicas, after a restart, and in replays.
+
+Each replica has a `Recorder`, which wraps its handlers and reports to the cluster's one `History`.
+All replicas apply the same commands in the same order, so a running number identifies a command.
+Comparing after each command, and not just the final data, lets us name the handler at fault.
 """
 
 from __future__ import annotations
@@ -24,7 +28,7 @@ from pyraft_fast._tools.replay.tracer import Function
 from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 from pyraft_fast.testing._breakpoints import skipping_breakpoints
 
-ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr
+ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr; it differs in every run
 EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
 
 
@@ -33,16 +37,16 @@ class CommandResult(NamedTuple):
 
     name: str
     answer: bytes
-    held: dict[Any, Held]  # the resulting values of the keys it touched
-    added: list[Any]  # the touched keys at the end of each database, in order
+    held: dict[Any, Held]  # the value and expiry of each key that it changed
+    added: list[Any]  # the changed keys that come last in their database, as new keys do
 
 
 class Difference(NamedTuple):
-    """A command that had a different effect in the place that `where` describes."""
+    """A run of a command whose outcome differs from that of its first run."""
 
     number: int
-    where: str
-    before: CommandResult
+    where: str  # as in "on node 2"
+    before: CommandResult  # the first run
     after: CommandResult
 
 
@@ -50,10 +54,10 @@ class History:
     """The commands of one cluster and their effects."""
 
     def __init__(self) -> None:
-        self.done: list[CommandResult] = []
+        self.done: list[CommandResult] = []  # the first run of each command
         self.words: list[Any] = []  # the arguments of each command
         self.differences: list[Difference] = []
-        self.ended: BaseException | None = None  # an interruption, such as Ctrl-C
+        self.ended: BaseException | None = None  # such as Ctrl-C; the cluster raises it again
 
     def take(self, number: int, where: str, words: Any, done: CommandResult) -> None:
         """Record the first run of a command, or compare a later one."""
@@ -69,13 +73,13 @@ class History:
             self.differences.append(Difference(number, where, self.done[number], done))
 
     def failure(self, name: str, error: BaseException) -> HandlerError:
-        """The error that a client gets for a handler's exception, which becomes its cause."""
+        """Wrap a handler's exception for its caller, and remember one that should end the test."""
         if not isinstance(error, (Exception, SystemExit)):
-            self.ended = error  # meant for the test run, not for the handler
+            self.ended = error
         return failure_of_handler(name, error)
 
     def wrap_read(self, loop: object, function: Handler) -> Handler:
-        """Make a read handler report its exceptions in the same way."""
+        """Wrap a read handler, so that it sees a running loop and its errors go to `failure`."""
 
         def read(node: Any, words: Words) -> Any:
             try:
@@ -101,23 +105,25 @@ class Recorder:
         self.number = number  # of the next command
 
     def watch(self, command: BoundCommand) -> Function:
-        """Wrap a command to record its runs; see `_tools.replay.tracer.CommandObserver`."""
-        # A wrapped write is recorded by itself, and checks and agreements are not the test's.
+        """Return the function that the replica runs for a command, which also records the run."""
+        # An envelope (RAFT.ONCE) only carries another write, which is recorded when it runs. The
+        # others here are the nodes' own housekeeping.
         if command.spec.is_envelope or command.name in (FULL_CHECK, *AGREEMENT_ENTRIES):
             return command.perform
-        if (
-            command.is_built_in and command.spec.applied is not None
-        ):  # one node has computed its result
+        # This is the placeholder that stores the leader's result for a machine's write.
+        if command.is_built_in and command.spec.applied is not None:
             return command.perform
+
         touching = KeyRecorder(self._store, command.target)
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()
-            if self.number < len(self._history.done):
+            if self.number < len(self._history.done):  # this is not the command's first run
                 with skipping_breakpoints():
                     answer = self._run(command, node, words)
             else:
                 answer = self._run(command, node, words)
+
             done = CommandResult(command.name, packed(answer), *self._inspect(touching))
             self._history.take(self.number, self._where, [unpinned(words[0]), *words[1:]], done)
             self.number += 1
@@ -126,7 +132,7 @@ class Recorder:
         return run
 
     def _run(self, command: BoundCommand, node: Any, words: list[Any]) -> Any:
-        """Like `BoundCommand.perform`, with the history's report of an exception."""
+        """Run a handler, and return its answer or error. As on a real node, it sees a loop."""
         try:
             return with_loop(self._loop, command.function, node, words)
         except RaftException as error:
@@ -135,6 +141,7 @@ class Recorder:
             return self._history.failure(command.name, error)
 
     def _inspect(self, touching: KeyRecorder) -> tuple[dict[Any, Held], list[Any]]:
+        """Return the last two fields of the `CommandResult` for the command that has just run."""
         keys = touching.keys()
         if keys is None:
             return {EVERYTHING: (b"", None)}, []
@@ -145,11 +152,15 @@ class Recorder:
 
 
 def last_keys(store: Store, changed: set[Any]) -> list[Any]:
-    """The changed keys at the end of a database. Their order matters, since reads can see it."""
+    """Return the unbroken run of changed keys at the end of a database, in order.
+
+    New keys go to the end. A handler that adds them while it loops over a set stores the same
+    values everywhere, but in another order, which later commands can see.
+    """
     found = []
     number = store.number
     for key in reversed(store.data):
-        key = (number, key) if number else key
+        key = (number, key) if number else key  # as `changed` names keys outside database 0
         if key not in changed:
             break
         found.append(key)
@@ -157,11 +168,14 @@ def last_keys(store: Store, changed: set[Any]) -> list[Any]:
 
 
 def packed(answer: Any) -> bytes:
-    """A reply in a form that can be compared."""
+    """Encode an answer for comparison, without the details that may rightly differ."""
     if isinstance(answer, Wait):
         answer = "(nothing yet)"
     elif isinstance(answer, (set, frozenset)):  # clients get it in any order
         answer = sorted(answer, key=repr)
+
+    # An object that cannot be encoded is packed as its repr, with the code TEXT. Remove any memory
+    # addresses from that, but not from real strings.
     found = pack_value(answer)
     code, shown = unpackb(found) if b" at 0x" in found else (PLAIN, "")
     return packb([TEXT, ADDRESS.sub("", shown)]) if code == TEXT else found

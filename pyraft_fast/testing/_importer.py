@@ -2,6 +2,9 @@
 
 A script without a main guard does its work on import. The twin needs only its definitions, so it
 runs the script up to the first `Cluster(...)` or the first start of a node, and stops there.
+
+To stop it, both of those raise `_ProgramStarts`. The half-run module keeps all that it has defined
+up to that line.
 """
 
 from __future__ import annotations
@@ -19,11 +22,11 @@ from pyraft_fast.node import RaftNode
 MAIN: Final = "__mp_main__"  # the main script's name in a child process, as in multiprocessing
 GUARD: Final = 'put the code that runs the program under `if __name__ == "__main__":`'
 
-_scripts: Final[list[ModuleType]] = []  # that are being imported
+_scripts: Final[list[ModuleType]] = []  # holds the main script while it is being imported
 
 
 class _ProgramStarts(BaseException):
-    """Ends an import. It is not an Exception, so the program's own handlers let it through."""
+    """Ends an import. As a BaseException, it passes the program's `except Exception`."""
 
 
 def stop_script() -> None:
@@ -58,15 +61,21 @@ def find(home: Any, name: str) -> Any:
 
 
 def _import(name: str, file: str) -> ModuleType:
+    """Return the module `name`, and make sure that it is the one in `file`."""
     known = sys.modules.get(name)
     if known is not None and known.__file__ == file:
         return known
-    sys.modules.pop(name, None)  # left over from another test session in the same process
+
+    # The twin outlives a test, so it may know another file under this name, or have listed the
+    # folder before this file was written.
+    sys.modules.pop(name, None)
     importlib.invalidate_caches()
     with contextlib.suppress(ImportError):
         found = importlib.import_module(name)
         if found.__file__ == file:
             return found
+
+    # The name does not lead to the file, as with the main script. So run the file directly.
     spec = importlib.util.spec_from_file_location(name, file)
     if spec is None or spec.loader is None:
         raise ImportError(f"{file} is not a Python module")

@@ -1,4 +1,12 @@
-"""The nodes of a test cluster as a program sees them, and how one stands in for a real node."""
+"""The node objects that a test cluster hands to a program.
+
+Code under test expects a `RaftNode`, which it may start, stop and wait for. A `SimulatedNode`
+accepts those calls, but leaves its real lifetime to the cluster.
+
+A web application usually makes its node on import, and other modules keep references to it and to
+its bound methods. Patching one name would miss those. So `stand_in` changes the object itself: it
+swaps its class and attributes for those of a simulated node, until the test ends.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +33,11 @@ KEPT: Final = ("_machine_calls", "args", "logger")  # a replaced node keeps thes
 class SimulatedNode(RaftNode):
     """A node that serves for as long as its cluster exists, whatever starts or stops it."""
 
-    engine: Any  # a `replica.SimulatedEngine`
-    adds_machines = True  # to the cluster, on first use; a program's own node must list them
+    engine: Any  # a `SimulatedEngine`, whose module imports this one
+
+    # Whether an unknown machine is added to the cluster on first use. This is off for a program's
+    # own node, so that a machine that it forgot to list fails in tests as it would in production.
+    adds_machines = True
 
     def _find(self, machine: type[Machine]) -> Machine:
         if self.adds_machines and not self.engine.is_handling:
@@ -38,14 +49,14 @@ class SimulatedNode(RaftNode):
         return super().__getitem__(machine)
 
     def changes(self, machine: type[M], *args: Any, **options: Any) -> Changes[M]:
-        """See `RaftNode`."""
+        """Follow a machine's changes, and add the machine first if it is new."""
         self._find(machine)
         return super().changes(machine, *args, **options)
 
     def until(
         self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None
     ) -> Condition[T]:
-        """See `RaftNode`."""
+        """Wait for a condition on a machine, and add the machine first if it is new."""
         self._find(machine)
         return super().until(machine, condition, seconds)
 
@@ -66,7 +77,7 @@ class SimulatedNode(RaftNode):
         return self.shutdown_event.wait(timeout)
 
     def run(self) -> int:
-        """See `RaftNode`."""
+        """Block until another thread calls `shutdown`, and return the exit status 0."""
         self.start()
         self.join()
         return 0
@@ -96,7 +107,7 @@ class SimulatedNode(RaftNode):
         raise StartError("load() must be called before start(), and a test cluster has started")
 
     def read_log(self, start: int | None, end: int | None) -> Future:
-        """See `RaftNode`."""
+        """Return a future for the applied commands from index `start` to just before `end`."""
         until = self.index + 1 if end is None else min(end, self.index + 1)
         heads = ((_entry.header(record), record) for record in self.engine.group.entries.records)
         items = [
@@ -121,7 +132,7 @@ def handlers_of(node: RaftNode) -> dict[str, Any]:
 
 
 def become(node: RaftNode, other: RaftNode) -> None:
-    """Make `node` another name for `other`, including its methods that are already bound."""
+    """Give `node` the attributes of `other`, so that both objects drive the same replica."""
     vars(node).update((name, value) for name, value in vars(other).items() if name not in KEPT)
 
 
@@ -133,6 +144,8 @@ def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
             f"node {real.nid} is running or already replaced: start it in the server's lifespan "
             "or configuration, not when its module is imported"
         )
+
+    # If the program has its own subclass of RaftNode, keep that as a base, for its methods.
     bases = (SimulatedNode,) if kind is RaftNode else (SimulatedNode, kind)
     real.__class__ = type(kind.__name__, bases, {"adds_machines": False})
     become(real, simulated)

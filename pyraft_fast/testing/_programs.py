@@ -1,4 +1,14 @@
-"""The machines and handlers that a test runs, and where another process finds them."""
+"""The machines and handlers under test, which must be the same on every node.
+
+A test may add code at any time, and restarts and replays create new nodes. `ProgramCode` is the one
+list of that code: it installs itself on each new node, and passes additions on to the running ones.
+
+The twin process needs the same code, but functions cannot be sent to it. So we send the `Location`
+of each definition, and the twin imports it from there.
+
+A handler's *entry* is its row in a node's handler table: [function, flags, fewest arguments, most
+arguments]. For a decorated handler, the function is an adapter, whose `adapts` is the original.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +37,7 @@ class Location(NamedTuple):
     name: str  # qualified name within the module
 
 
+# The machines, and the handlers: each with its name, and its entry with a location for a function.
 Places: TypeAlias = "tuple[list[Location], list[tuple[str, Location, str, int, int]]]"
 
 
@@ -38,8 +49,12 @@ def place_of(value: Any) -> Location:
     """Where another process finds a class or function. Raises NotFound."""
     module = sys.modules.get(str(getattr(value, "__module__", "")))
     name = str(getattr(value, "__qualname__", ""))
+
+    # A lambda or a function from a factory is not found under its own name, but a global variable
+    # may hold it.
     if module is not None and find(module, name) is not value:
         name = next((name for name, member in vars(module).items() if member is value), "")
+
     file = getattr(module, "__file__", None)
     if module is None or file is None or not name:
         shown = getattr(value, "__qualname__", None) or repr(value)
@@ -56,13 +71,16 @@ def built_in() -> dict[str, Any]:
 
 
 def _as_written(entry: Any) -> Any:
-    """A decorated function gets a new entry each time that it is added."""
+    """Return the user's function behind an adapter, or else the entry itself, for comparing.
+
+    A decorated function gets a new adapter each time that it is added, which is no real change.
+    """
     function = declared(entry[0]).adapts if isinstance(entry, list) else None
     return function or entry
 
 
 class BuiltIn(Worker):
-    """A worker that shares the built-in entries. Building them takes longer than most tests."""
+    """A table of the built-in commands, built once: that takes longer than most tests do."""
 
     def names(self) -> Iterable[str]:
         """The names of the built-in commands."""
@@ -82,7 +100,7 @@ class ProgramCode(MutableMapping[str, Any]):
         entries: Mapping[str, Any] | None = None,
         machines: Iterable[type[Machine]] = (),
     ) -> None:
-        self._is_used = is_used  # whether the log has a command
+        self._is_used = is_used  # tells whether the log has a command of some name
         self.machines: list[type[Machine]] = []
         self._entries = dict(entries or {})
         self._nodes: list[RaftNode] = []
@@ -99,7 +117,7 @@ class ProgramCode(MutableMapping[str, Any]):
         return machines, handlers
 
     def _commands(self) -> Iterator[tuple[str, Any]]:
-        """The entries that are not callbacks."""
+        """Yield the handlers by name, without callbacks such as `on_leader`."""
         return ((name, entry) for name, entry in self._entries.items() if name not in CALLBACKS)
 
     @classmethod
@@ -144,6 +162,8 @@ class ProgramCode(MutableMapping[str, Any]):
     def __setitem__(self, name: str, entry: Any) -> None:
         known = self._entries.get(name)
         entry = checked_entry(name, entry)
+
+        # A replay would run the earlier commands through the new handler, and report a difference.
         is_changed = known is not None and _as_written(known) != _as_written(entry)
         if is_changed and self._is_used and self._is_used(name):
             raise ConfigError(

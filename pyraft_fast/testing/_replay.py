@@ -1,4 +1,8 @@
-"""Replays a log from the start on a fresh node."""
+"""Replays a test's log on a fresh node, as a node that joins or restarts later would.
+
+This reveals a handler that depends on something that has changed since its first run, such as a
+global variable. It is used both in the test's process and in the twin.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +20,19 @@ NUMBER = 99  # a node id that no member has
 
 
 def play(program: ProgramCode, entries: RecordedEntries, history: History, where: str) -> None:
-    """Replay the log and report each command's effect to the history."""
-    owner: Any = None  # a node that never begins does not ask for one
+    """Apply all entries, and report each command's effect to the history.
+
+    `where` names this replay in the report of differences, as in "on a new node".
+    """
+    # The node never joins a cluster, so it needs no owner, and its group is a dummy. We feed it the
+    # entries ourselves, and mark this thread as the loop's, where handlers expect to run.
+    owner: Any = None
     group = Group(Timeline(), 1)
     group.timeline.thread = threading.get_ident()
     fresh = InProcessReplica(NUMBER, program, owner, group, history, where, entries.base)
     fresh.shard.versions.refresh()
+
+    # Loading is a generator, which does its work in steps.
     for _ in fresh.shard.applier.load(entries.base.path) if entries.base.path else ():
         continue
     for record in entries.records:

@@ -1,4 +1,14 @@
-"""One node of a test cluster: a real service and engine, without ports, threads or processes."""
+"""One node of a test cluster: the real server code, without ports, threads or processes.
+
+A real node has three layers, and a test cluster subclasses each of them:
+
+    RaftNode      SimulatedNode      the object that the program calls
+    Engine        SimulatedEngine    hands those calls to the event loop, normally in its own thread
+    NodeService   InProcessReplica   runs in that loop; its `shard` has the data and applies the log
+
+The subclasses replace only the parts that would wait or reach outside the process. So a test meets
+the same checks, batching and errors as a program in production.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +69,7 @@ class SimulatedEngine(Engine):
         self._ended.clear()
 
     def in_loop(self) -> bool:
-        """See `Engine`."""
+        """Whether the calling thread is the one that is running the timeline."""
         return self.group.timeline.thread == threading.get_ident()
 
     @property
@@ -68,11 +78,14 @@ class SimulatedEngine(Engine):
         return self._replica.handling and self.in_loop()
 
     def drive(self, start: Callable[[], Future]) -> Future:
-        """Start a call. Unless a handler makes it, waiting for its answer advances the clock."""
+        """Start a call and run the loop. Waiting for the returned future advances the clock.
+
+        A handler is already inside the loop, so its calls are only started.
+        """
         return start() if self.is_handling else self.owner.run(start)
 
     def submit_here(self, words: Words, target: int, level: ReadLevel | None = None) -> Future:
-        """See `Engine`."""
+        """Submit a command to this node, or to the one that has replaced it in a restart."""
         if self._replica.state.is_stopping:  # a retried call outlives a restart
             successor: Engine = self._replica.successor.node.engine
             return successor.submit_here(words, target, level)
@@ -86,16 +99,20 @@ class SimulatedEngine(Engine):
         return self.drive(start)
 
     def read_here(self, name: str, function: Callable[[], object]) -> PendingRead:
-        """See `Engine`."""
+        """Run `function` as a read command that may block, for `node.until` and `node.changes`."""
         shard, waits = self._replica.shard, self._replica.waits
+
+        # `node.changes` retries this read until there is a majority. The test cannot bring one back
+        # while its own thread is waiting, so it would hang.
         if name == "changes" and not shard.role.serving and self.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
+
         command = BoundCommand(
             name, lambda node, words: function(), 1, UNLIMITED, shard.dispatch_table.failures
         )
         command.read = True
         reply = self.owner.run(lambda: waits.begin(command, [name], 0))
-        reply.parked(reply.abandon)
+        reply.parked(reply.abandon)  # a caller that leaves cancels the read
         return reply
 
     def begin_backup(self, *_: object) -> Future:
@@ -108,12 +125,12 @@ class SimulatedEngine(Engine):
 
 
 class SimulatedSender(ProgramSender):
-    """Retries on the cluster's time."""
+    """Sends the calls of `node.retrying`, whose pauses and timeouts pass in simulated time."""
 
     def ask(
         self, words: list[Any], blocks: bool, level: ReadLevel | None, timeout: float | None
     ) -> Future:
-        """See `ProgramSender`."""
+        """Send a call. One with a timeout is retried, so waiting for it must advance the clock."""
         ask = partial(super().ask, words, blocks, level, timeout)
         engine: SimulatedEngine = self.node.engine
         return ask() if timeout is None else engine.drive(ask)
@@ -123,10 +140,10 @@ class UnsyncedDisk(OsDisk):
     """A disk that skips syncing, because tests never lose power."""
 
     def fdatasync(self, fd: int) -> None:
-        """See `Disk`."""
+        """Do nothing."""
 
     def fsync_dir(self, folder: str) -> None:
-        """See `Disk`."""
+        """Do nothing."""
 
 
 class InlineSnapshotWriter(SnapshotWriter):
@@ -140,7 +157,7 @@ class InlineSnapshotWriter(SnapshotWriter):
         self._loop.run_in_executor(None, job)
 
     def start(self, meta: Meta, items: Callable[[], Any]) -> None:
-        """See `SnapshotWriter`."""
+        """Write the snapshot to the cluster's temporary folder, and report how that went."""
         self._meta, self._path = meta, self._owner.snapshot_path(meta.index)
         try:
             write_snapshot(self._path, meta, items(), self._disk)
@@ -153,7 +170,7 @@ class InlineSnapshotWriter(SnapshotWriter):
 class InProcessReplica(NodeService):
     """Node `number`, which starts from `saved`. `where` names it in the history's messages."""
 
-    successor: InProcessReplica  # after a restart
+    successor: InProcessReplica  # the replica that has replaced this one in a restart
 
     def __init__(
         self,
@@ -167,8 +184,9 @@ class InProcessReplica(NodeService):
     ) -> None:
         self.number, self.owner, self.group = number, owner, group
         loop: Any = group.timeline
-        # No file can be read or created below the null device. The history replaces the digests,
-        # since a difference has to be reported rather than repaired.
+
+        # The null device as a folder ensures that the node reads and creates no files. Real nodes
+        # compare digests and repair a difference, but here it must stay for the history to report.
         node = self.node = SimulatedNode(
             str(number),
             addr_of(number),
@@ -188,20 +206,26 @@ class InProcessReplica(NodeService):
             map_mark=lambda path, creates: bytearray(MARK_BYTES),
             make_snapshot_writer=partial(InlineSnapshotWriter, owner),
         )
+
         spawn: Any = partial(InMemoryConsensus, group, number, saved)
         super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
+
+        # Report every command's effect, and every exception, to the history.
         shard, recorder = self.shard, Recorder(node.store, history, where, saved.done, loop)
         shard.applier.incarnation = number
         shard.applier.trace_with(Tracer(node.store, recorder))
         shard.stage.failure = history.failure
         shard.dispatch_table.wrap_read = partial(history.wrap_read, loop)
-        shard.versions.is_lenient = True  # a test may change a variable that a handler reads
-        node.machines.versions.is_driven = False  # see `Cluster._migrate`
+
+        # A real node refuses to replay a log through changed code. But a test may well patch a
+        # variable that a handler reads.
+        shard.versions.is_lenient = True
+        node.machines.versions.is_driven = False  # the cluster runs the migrations itself
         node.engine = SimulatedEngine(self, program)
         program.install(node)
 
     def begin(self) -> None:
-        """Join the group."""
+        """Join the group, and make the change feed and retried calls wait in simulated time."""
         self.shard.begin()
         self.node.store.background_jobs.wake = None  # so indexes are built at once
         self.node.machines.feed.make_future = partial(NextChange, self.owner)
@@ -209,7 +233,7 @@ class InProcessReplica(NodeService):
         self.node._sender = SimulatedSender(self.node, self.loop)
 
     def open(self) -> None:
-        """Serve the program, but no clients."""
+        """Mark the node as started. A real one would open its ports here."""
         self.state.started.set(True)
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 

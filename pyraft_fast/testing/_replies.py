@@ -1,4 +1,12 @@
-"""The futures of a test cluster. Waiting for one advances simulated time, so that no test hangs."""
+"""How answers reach a test: futures that advance the clock, and a client's view of a value.
+
+Nothing in a test cluster runs in the background, so waiting for an ordinary future would hang. A
+`Reply` runs the cluster instead. `take(wait=60)` on an empty queue thus returns at once, with the
+simulated clock a minute later.
+
+A test also gets the very object that a handler returns, while a real client gets only what RESP can
+carry. `as_received` and `warn_if_unsendable` keep a test from passing on that difference.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +26,12 @@ from pyraft_fast._server.clients.waiters import Waiter
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
 
+# The encoder does not raise for an unknown type. It writes an error reply with this text.
 UNSENDABLE: Final = re.compile(rb"returned an? (\w+), which has no RESP form")
 
 
 def as_received(command: object, answer: object) -> Any:
-    """An answer after its way through RESP3. Raises CommandError if it cannot be sent."""
+    """Return an answer as a RESP3 client would read it. Raises CommandError if none could."""
     received = decode_resp(encode(answer, 3, SimpleNamespace(name=command)))
     if isinstance(received, ReplyError):
         raise failure_of(received, OURS)
@@ -30,7 +39,7 @@ def as_received(command: object, answer: object) -> Any:
 
 
 def warn_if_unsendable(command: object, answer: object) -> None:
-    """A test gets any object that a handler returns, but a real client only its RESP form."""
+    """Warn if a real client would get an error for this answer, or "OK" in place of True."""
     if match := UNSENDABLE.search(encode(answer, 3)):
         warnings.warn(
             f"{command} answers with a {match[1].decode()}, so a real client would get an error "
@@ -46,7 +55,10 @@ def warn_if_unsendable(command: object, answer: object) -> None:
 
 
 def _has_true_field(answer: object) -> bool:
-    """True in a list does not count, since a transaction's answer has one for each OK."""
+    """Whether any dict within the answer has True as a value.
+
+    True in a list does not count: a transaction's answer has one for each OK, as intended.
+    """
     unseen, seen = [answer], set()
     while unseen:
         value = unseen.pop()
@@ -76,7 +88,7 @@ class Time(Protocol):
 
 
 class Reply(PendingRead):
-    """The answer to a command or a read."""
+    """A future whose `get` and `await` run the test cluster until there is an answer."""
 
     __slots__ = ("_time",)
 
@@ -92,7 +104,11 @@ class Reply(PendingRead):
         return reply
 
     def blocked_until(self) -> float | None:
-        """When its wait for a change times out, by the timeline; None if it is not blocked."""
+        """Return when the command's wait for a change times out, in seconds of the timeline.
+
+        That is infinity if it has no timeout, and None if the command is not blocked.
+        """
+        # Each future in the chain follows another. For a blocked command, the last is a `Waiter`.
         source: Future = self
         while source._source is not None:
             source = source._source
@@ -101,14 +117,21 @@ class Reply(PendingRead):
         return math.inf if source.wait.seconds is None else source.born + source.wait.seconds
 
     def done(self) -> bool:
-        """See `Future`."""
+        """Whether the answer is there.
+
+        A blocked command is paused when its caller stops waiting, so that it takes no job for
+        nobody. Asking again resumes it, and the cluster must run for it to have another try.
+        """
         if self.is_paused:
             self._unpause()
             self._time.settle()
         return self._done
 
     def get(self, timeout: float | None = None) -> Any:
-        """See `Future`."""
+        """Return the answer or raise its error, after up to `timeout` simulated seconds.
+
+        A background thread waits in real time if the command blocks without a timeout of its own.
+        """
         try:
             if self.done() or self._time.wait_for(self, timeout):
                 timeout = 0
@@ -118,7 +141,11 @@ class Reply(PendingRead):
         return super().get(timeout)
 
     def __await__(self) -> Generator[Any, None, Any]:
-        """Other tasks may still write, so a blocked command times out only after real seconds."""
+        """Wait for the answer, and let other tasks run while the command is blocked.
+
+        One of them may be about to make the write that it waits for. So we do not jump to the
+        command's timeout, as `get` does, until that many real seconds have passed.
+        """
         timer = None
         if not self.done() and (seconds := self._time.run_until_blocked(self)) < math.inf:
             timer = asyncio.get_running_loop().call_later(seconds, self._time.wait_for, self, None)
@@ -135,5 +162,5 @@ class NextChange(Reply):
     __slots__ = ()
 
     def blocked_until(self) -> float | None:
-        """See `Reply`."""
+        """Return infinity, since only a change ends this wait."""
         return math.inf

@@ -1,4 +1,11 @@
-"""Formats the differences between nodes, by command."""
+"""Writes the message of a test whose nodes differ. It names the handler and what it did.
+
+For example:
+
+    the nodes ended up with different data:
+      bill left a different key a in another process: 20 instead of 30
+        command 1: bill a 10
+"""
 
 from __future__ import annotations
 
@@ -28,10 +35,15 @@ class Differs(AssertionError):
 
 
 def text_of(history: History, plain_bytes: PlainBytes) -> str:
-    """The report, with the first difference for each command name."""
+    """Return the report. It shows only the first difference for each command name.
+
+    `plain_bytes` names the machines' fields of type bytes. All others are stored as msgpack, and
+    are decoded for display.
+    """
     first: dict[str, Difference] = {}
     for found in sorted(history.differences, key=lambda one: one.number):
         first.setdefault(found.before.name, found)
+
     lines = ["the nodes ended up with different data:"]
     for found in [*first.values()][:SHOWN_MAX]:
         parts = [*_parts(found, plain_bytes)]
@@ -45,7 +57,7 @@ def text_of(history: History, plain_bytes: PlainBytes) -> str:
 
 
 def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
-    """The differences in one command's effect."""
+    """Yield a phrase for each way in which two runs differ. It follows the command's name."""
     before, after, where = one.before, one.after, one.where
     if before.name != after.name:
         yield f"was {after.name} {where}"
@@ -55,11 +67,12 @@ def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
         old, new = (", ".join(map(shown_key, added)) for added in (before.added, after.added))
         yield f"added in a different order {where}: {new} instead of {old}"
     if before.answer != after.answer:
-        at, old, new = difference(before.answer, after.answer)
+        at, old, new = difference(before.answer, after.answer)  # `at` is a path within them
         yield f"answered{at and f' at {at}'} {new} {where} instead of {old}"
 
 
 def _key_parts(key: Any, one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
+    """Yield the phrases for one key, or none if both runs left it the same."""
     _, where, before, after = one
     if key == EVERYTHING:
         yield f"touched more keys {where} than can be compared"

@@ -1,4 +1,12 @@
-"""Test steps as values that can be generated, run, and printed as code."""
+"""The steps of a fuzzed sequence: calls of a machine, and events such as a restart.
+
+A step can run itself on a cluster, and its `repr` is the line of Python that does the same. So a
+failing sequence prints as a test that the user can paste:
+
+    def test_again(cluster):
+        cluster[Orders].add('a', 'pen', 3)
+        cluster.restart()
+"""
 
 from __future__ import annotations
 
@@ -16,7 +24,11 @@ from pyraft_fast.testing._cluster import Cluster
 
 
 class CommandStep(NamedTuple):
-    """A call of a machine's command. `is_waiting` marks one that blocked."""
+    """A call of a machine's command. `args` also has the keyword-only arguments, at its end.
+
+    The fuzzer sets `is_waiting` if the call blocked. It is then printed with `cluster.later`, so
+    that the pasted test also goes on to the next step without waiting.
+    """
 
     machine: type[Machine]
     name: str
@@ -63,7 +75,11 @@ Step = CommandStep | ClusterEvent
 
 
 def code_of(value: Any) -> str:
-    """A value as Python source."""
+    """Return Python source that builds a value.
+
+    `repr` does not give that for enums, or for all records (dataclasses, pydantic models and the
+    like). Containers may hold either, so we spell those out too.
+    """
     kind = type(value)
     if isinstance(value, Enum):
         return f"{kind.__name__}.{value.name}"
@@ -73,6 +89,7 @@ def code_of(value: Any) -> str:
             for name, keyword in keywords_of(kind).items()
         ]
         return f"{kind.__name__}({', '.join(arguments)})"
+
     if kind is dict:
         return "{" + ", ".join(f"{code_of(k)}: {code_of(v)}" for k, v in value.items()) + "}"
     parts = ", ".join(map(code_of, value)) if kind in (list, set, tuple) else ""
@@ -92,7 +109,7 @@ def _keyword_argument(keyword: str, value: Any) -> str:
 
 
 def keywords_of(cls: Any) -> dict[str, str]:
-    """The fields that a record's constructor takes, each with its keyword."""
+    """Map the fields that a record's constructor takes to their keywords, which may be aliases."""
     if hasattr(cls, "__attrs_attrs__"):
         return {field.name: field.alias for field in cls.__attrs_attrs__ if field.init}
     if dataclasses.is_dataclass(cls):

@@ -1,4 +1,13 @@
-"""An event loop that runs only on request, with a simulated clock."""
+"""An event loop that runs only on request, with a simulated clock.
+
+The loop never moves the clock. Its owner sets `seconds`, usually to `next_timer`, and calls `run`.
+So a test can wait for an hour in no time.
+
+Nodes also have timers that repeat forever, such as the check of their memory. We call these
+*polls*. As ordinary timers, they would fire many thousand times in a simulated day, and we could
+never tell that a wait is hopeless because no timer is left. So polls have a heap of their own,
+which `next_timer` ignores, and they fire only after a call of `poll`.
+"""
 
 from __future__ import annotations
 
@@ -34,21 +43,20 @@ class TimelineHandle:
 class Timeline:
     """The subset of an event loop that a node needs. Exceptions in callbacks propagate.
 
-    The timers of `pollers` repeat forever. They are kept apart and run only on request, so that a
-    day passes in one step, and so that it is known when nothing more will happen.
+    A timer counts as a poll if its callback is a method of one of the classes in `pollers`.
     """
 
     def __init__(self, pollers: tuple[type, ...] = ()) -> None:
-        self.thread = 0  # that is running callbacks
+        self.thread = 0  # the id of the thread that is inside `run`, or 0
         self._pollers = pollers
         self._polls: list[tuple[float, int, TimelineHandle]] = []
         self.seconds = 0.0  # since the beginning
         self._ready: deque[TimelineHandle] = deque()
         self._timers: list[tuple[float, int, TimelineHandle]] = []
-        self._count = itertools.count()
+        self._count = itertools.count()  # keeps timers for the same time in order
 
     def epoch_ms(self, ahead_seconds: float = 0.0) -> int:
-        """The wall clock."""
+        """Return the simulated wall-clock time, `ahead_seconds` from now."""
         return round((BEGINNING_SECONDS + (self.seconds + ahead_seconds)) * 1000)
 
     # As in asyncio.AbstractEventLoop
@@ -90,7 +98,7 @@ class Timeline:
         return self._timers[0][0] if self._timers else math.inf
 
     def poll(self) -> None:
-        """Let each overdue poll run once, as in a process that was suspended."""
+        """Queue each overdue poll for the next `run`, once, however many periods it has missed."""
         while self._polls and self._polls[0][0] <= self.seconds:
             self._ready.append(heapq.heappop(self._polls)[2])
 

@@ -1,7 +1,13 @@
-"""The process that replays the logs of tests; see `_elsewhere`.
+"""The main module of the twin: a process that replays tests' logs under other conditions.
 
-It has a different hash seed, and its clock is ahead. Once the program is imported, all environment
-variables have different values too.
+A handler that depends on its process should get another result here than in the test. `_elsewhere`
+starts us with another hash seed and time zone. We also move `time.time` ahead, and change all
+environment variables during a replay.
+
+Requests and answers are msgpack, on two pipes whose descriptors are our arguments:
+
+    request   [sys.path, machines, handlers, starting snapshot], blocks of log records, END
+    answer    blocks of results, END; or FAILED and the text of an error
 """
 
 from __future__ import annotations
@@ -65,7 +71,8 @@ def shift_clock() -> None:
 
 
 def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
-    """Run one log; returns what its commands did."""
+    """Import a request's program, replay its log, and return each command's packed result."""
+    # These are imported late, so that `shift_clock` has run by then.
     from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
     from pyraft_fast.testing._history import History
     from pyraft_fast.testing._programs import ProgramCode
@@ -77,11 +84,15 @@ def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
     program = ProgramCode.found(machines, handlers)
     history, entries = History(), RecordedEntries(Checkpoint(*base))
     entries.records = records
+
+    # The program was imported with the real environment, which it may need for its settings.
+    # Changing the class also affects modules that have done `from os import environ`.
     os.environ.__class__ = OtherEnvironment
     try:
         play(program, entries, history, "there")
     finally:
         os.environ.__class__ = environment
+
     return (
         packb([name, answer, [[key, *value] for key, value in held.items()], added])
         for name, answer, held, added in history.done

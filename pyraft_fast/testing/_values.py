@@ -1,6 +1,9 @@
-"""Strategies that generate command arguments from annotations.
+"""Hypothesis strategies that generate the arguments of commands from their annotations.
 
-There are few distinct values, so that commands interact: one adds the order that the next ships.
+With arbitrary strings, `ship(id)` would hardly ever name an order that `add(id)` has made. So each
+type has only a few values here, and commands meet on the same keys. Containers and records
+(dataclasses, pydantic models and the like) are built from those. Only types that we do not know are
+left to hypothesis' own `from_type`.
 """
 
 from __future__ import annotations
@@ -36,6 +39,8 @@ Strategy: TypeAlias = "st.SearchStrategy[Any]"
 Own: TypeAlias = Mapping[Any, Strategy]  # the test's overrides, by type or parameter name
 DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.timezone.utc)
 SIZE_MAX: Final = 3  # elements per container
+
+# Candidates for types that pydantic parses from text. Each type gets those that it accepts.
 TEXTS: Final = ("a", "a@example.com", "b@example.com", "https://example.com/", "192.0.2.1")
 
 
@@ -63,17 +68,19 @@ PLAIN[Any] = st.one_of(PLAIN[str], PLAIN[int], st.none())
 
 
 def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
-    """Values of an annotated type."""
+    """Return a strategy for the type `kind`. Strategies in `own` take precedence at any depth."""
     origin, parts = get_origin(kind), get_args(kind)
     with suppress(TypeError):  # the metadata of an annotation need not be hashable
         if kind in own or kind in PLAIN:
             return own[kind] if kind in own else PLAIN[kind]
+
     if origin is Annotated:
         return _limited(parts[0], parts[1:], own)
     if origin is Literal:
         return st.sampled_from(parts)
     if origin in (Union, types.UnionType):
         return st.one_of(*(values_of(part, own) for part in parts))
+
     if isinstance(origin or kind, type) and issubclass(origin or kind, (list, set, frozenset)):
         items = values_of(parts[0] if parts else Any, own)
         return st.lists(items, max_size=SIZE_MAX).map(origin or kind)
@@ -84,6 +91,7 @@ def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
     if (origin or kind) is dict:
         names, items = (values_of(part, own) for part in parts or (str, Any))
         return st.dictionaries(names, items, max_size=SIZE_MAX)
+
     if isinstance(kind, type) and issubclass(kind, Enum):
         return st.sampled_from([*kind])
     if models.is_record(origin or kind):
@@ -98,12 +106,15 @@ def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
 
 
 def _records(kind: Any, own: Own) -> Strategy:
-    """Instances of a class with fields. Those with a default are sometimes overridden."""
+    """Return a strategy for a record class. Fields with a default are sometimes left out."""
     cls = get_origin(kind) or kind
     hints, keywords = hints_of(kind), keywords_of(cls)
+
+    # pydantic keeps a field's constraints apart from its type, so put them back together.
     for name, declared in models.fields_of(cls).items():
         if declared.metadata:
             hints[name] = annotate(declared.annotation, declared.metadata)
+
     required: dict[str, Strategy] = {}
     optional: dict[str, Strategy] = {}
     for field in slots_of(cls):
@@ -118,7 +129,7 @@ def _records(kind: Any, own: Own) -> Strategy:
     def construct(arguments: dict[str, Any]) -> Any:
         try:
             return cls(**arguments)
-        except ValueError:  # a validator's, so no caller could pass this record
+        except ValueError:  # a validator refuses it, so no caller could pass this record
             return None
 
     records = st.fixed_dictionaries(required, optional=optional).map(construct)
@@ -142,11 +153,14 @@ def _integers_within(bounds: dict[str, Any]) -> Strategy:
 
 
 def _limited(plain: Any, notes: Sequence[Any], own: Own) -> Strategy:
-    """Values that satisfy the constraints of msgspec or pydantic, including those at the bounds."""
+    """Return a strategy for `Annotated[plain, *notes]` that satisfies its constraints."""
     values = values_of(plain, own)
     check = check_of(plain, notes, is_argument=False)
     if check is None:
         return values
+
+    # Our few values may all be invalid, as for a number from 18 to 99. So add candidates that are
+    # made from the constraints, such as 17, 18 and 19. The filter below drops the invalid ones.
     bounds = bounds_of(notes)
     if plain in (int, float, Decimal):
         ends = [bounds[name] for name in ("ge", "gt", "le", "lt") if name in bounds]
