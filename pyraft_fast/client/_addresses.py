@@ -18,8 +18,8 @@ from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast.errors import ConfigError
 
-PORT: Final = 6379  # the default in URLs, as in other Redis clients
-FILES: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+DEFAULT_PORT: Final = 6379  # the default in URLs, as in other Redis clients
+TLS_OPTIONS: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 
 # Only a comma before a scheme begins another URL. Others may be part of a password or a host list.
 NEXT_URL: Final = re.compile(r",(?=\s*rediss?://)", re.IGNORECASE)
@@ -78,8 +78,10 @@ def _split(text: str) -> list[str]:
     # Escape the password first, so that a comma, slash or question mark in it separates nothing.
     text = CREDENTIALS.sub(_escape, text, count=1)
     query = text.partition("?")[2]
-    if any(name not in FILES for name, _ in parse_qsl(query)):
-        raise ConfigError(f"an address has an unknown option; the options are {', '.join(FILES)}")
+    if any(name not in TLS_OPTIONS for name, _ in parse_qsl(query)):
+        raise ConfigError(
+            f"an address has an unknown option; the options are {', '.join(TLS_OPTIONS)}"
+        )
 
     # `start` is the scheme with any credentials, and `rest` is the database with any options.
     start, hosts, rest = re.findall(r"(?s)(.*?://(?:[^@/?]*@)?)([^/?]*)(.*)", text)[0]
@@ -105,7 +107,7 @@ def _with_url(found: ParsedAddresses, url: SplitResult) -> ParsedAddresses:
         raise ConfigError(f"{url.scheme}:// is not supported; use redis:// or rediss://")
     database = url.path.strip("/")
     try:
-        found.members.append(Address(url.hostname or "127.0.0.1", url.port or PORT))
+        found.members.append(Address(url.hostname or "127.0.0.1", url.port or DEFAULT_PORT))
         number = int(database) if database else None
     except ValueError:
         # If the host was forgotten, the bad port is really the password. So quote nothing.

@@ -42,7 +42,8 @@ def download(
     Until the file is written, each poll yields b"", so that the caller can do other work meanwhile.
     Raises StorageError if the file ends early.
     """
-    offset, total = 0, -1
+    offset = 0
+    total = -1
     while offset != total:
         total, piece = command("RAFT.BACKUP", name, offset)
         if total < 0:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast._calling.failures import failure_of
 from pyraft_fast._calling.operation import READ
@@ -16,6 +16,9 @@ from pyraft_fast.client._groups import guess_slot
 from pyraft_fast.client._rules import ClusterOperation, ClusterState, encode_checked
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, ReplyError, Uncertain
+
+# After these, a command has not run, or may not have.
+RETRIED_ERRORS: Final = (*SURELY_NOT, Moved, Uncertain)
 
 
 class Batches(Client):
@@ -32,15 +35,15 @@ class Batches(Client):
         RaftException if some commands did not run in time, or if no member accepts the client.
         """
         answers: list[Any] = [None] * len(commands)
-        left = list(range(len(commands)))
+        pending = list(range(len(commands)))
 
         # This operation is never sent. It only keeps the timeout, the backoff and the choice of a
         # member for the whole batch. It is a READ because the commands are safe to repeat.
         operation = ClusterOperation(
             self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout
         )
-        while left:
-            group, chosen = self._next_group(commands, left, operation)
+        while pending:
+            group, chosen = self._next_group(commands, pending, operation)
             operation.member = group.current
             failure: BaseException | None = None
             try:
@@ -48,46 +51,53 @@ class Batches(Client):
             except (OSError, RaftException) as error:
                 failure = error
             else:
-                done = set(chosen)
+                done = set()
                 for at, reply in zip(chosen, replies, strict=True):
-                    answers[at] = reply
-                    if isinstance(reply, ReplyError):
-                        answers[at] = raised = failure_of(reply, self._cluster.failures)
-                        if isinstance(raised, Moved):
-                            operation.redirected(raised)
-                        if isinstance(raised, (*SURELY_NOT, Moved, Uncertain)):
-                            failure = raised
-                            done.remove(at)
-                left = [at for at in left if at not in done]
+                    answer = self._answer_in(reply, operation)
+                    if isinstance(answer, RETRIED_ERRORS):
+                        failure = answer
+                    else:
+                        answers[at] = answer
+                        done.add(at)
+                pending = [at for at in pending if at not in done]
 
             if failure is not None:
                 time.sleep(operation.pause_after(failure, time.monotonic()))
         return answers
 
+    def _answer_in(self, reply: Any, operation: ClusterOperation) -> Any:
+        """Return a reply, or the exception for an error reply. A MOVED also corrects the map."""
+        if not isinstance(reply, ReplyError):
+            return reply
+        error = failure_of(reply, self._cluster.failures)
+        if isinstance(error, Moved):
+            operation.redirected(error)
+        return error
+
     def _next_group(
-        self, commands: Sequence[Sequence[Any]], left: list[int], operation: ClusterOperation
+        self, commands: Sequence[Sequence[Any]], pending: list[int], operation: ClusterOperation
     ) -> tuple[ClusterState, list[int]]:
         """Return the group of the first unanswered command, and the positions of those for it."""
-        known = self._cluster.map
-        if not known.is_needed:
-            return operation.route(), left
+        group_map = self._cluster.map
+        if not group_map.is_sharded:
+            return operation.route(), pending
 
-        operation.slot = guess_slot(commands[left[0]], 1)
+        operation.slot = guess_slot(commands[pending[0]], 1)
         group = operation.route()
-        owners = {at: known.group_of("", guess_slot(commands[at], 1)) for at in left}
-        return group, [at for at in left if owners[at] == group.number]
+        owners = {at: group_map.group_of("", guess_slot(commands[at], 1)) for at in pending}
+        return group, [at for at in pending if owners[at] == group.number]
 
     def _exchange(
         self, group: ClusterState, commands: Sequence[Sequence[Any]], operation: ClusterOperation
     ) -> list[Any]:
         """Send commands to the group's current member in one pipeline, and return their replies."""
-        line = self._line((group, False), operation.left(time.monotonic()))
+        connection = self._get_connection((group, False), operation.left(time.monotonic()))
         try:
-            line.limit(min(self.silence, operation.left(time.monotonic())))
-            line.send(b"".join(map(encode_checked, commands)))
-            replies = line.receive(len(commands))
+            connection.set_timeout(min(self.silence, operation.left(time.monotonic())))
+            connection.send(b"".join(map(encode_checked, commands)))
+            replies = connection.receive(len(commands))
         except BaseException:
-            self._drop(line)
+            self._drop(connection)
             raise
-        self._free[group, False].append(line)
+        self._idle[group, False].append(connection)
         return replies

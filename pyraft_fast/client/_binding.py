@@ -51,9 +51,13 @@ class NodeIdentity(NamedTuple):
         """Read the reply to `IDENTIFY`. None if the node has no cluster, or does not say."""
         if not isinstance(reply, dict) or not reply.get("cluster"):
             return None
-        is_serving, ancestors = bool(reply["serving"]), tuple(reply.get("ancestors", ()))
         return cls(
-            reply["cluster"], reply["group"], reply["node"], reply["members"], is_serving, ancestors
+            cluster=reply["cluster"],
+            group=reply["group"],
+            nid=reply["node"],
+            member_count=reply["members"],
+            is_serving=bool(reply["serving"]),
+            ancestors=tuple(reply.get("ancestors", ())),
         )
 
     @classmethod
@@ -143,9 +147,9 @@ class ClusterBinding:
         before = self.cluster
         if self._is_fixed or before.recognizes(node):
             return
-        if _is_successor(before, node, census, given) or _wins_vote(
-            before, node, census, given, known
-        ):
+
+        is_successor = _is_successor(before, node, census, given)
+        if is_successor or _wins_vote(before, node, census, given, known):
             self.cluster = KnownCluster(node.cluster)
             self._warned.clear()
             logger.warning(

@@ -34,7 +34,8 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
     `replies` are those to its handshake. Returns the client's cluster, which this may have changed.
     Raises TryAgain if the client must skip the member, and OSError if that has stopped answering.
     """
-    binding, known = state.binding, state.known_addresses()
+    binding = state.binding
+    known = state.known_addresses()
 
     # A refused login is normally final. But a node that has lost its files has lost the users too.
     # So the password only counts as wrong if no other member accepts it.
@@ -99,8 +100,9 @@ def take_census(
             # enough, since a later answer may show that their own still serves. A majority for
             # their own must include a given address, or a slow one would be taken for dead.
             leading = majority(census, addresses)
-            is_given = any(census[at].cluster == leading for at in state.given if at in census)
-            if leading and (not own_ids or (leading in own_ids and is_given)):
+            given_clusters = {census[given].cluster for given in state.given if given in census}
+            confirms_own_cluster = leading in own_ids and leading in given_clusters
+            if leading and (not own_ids or confirms_own_cluster):
                 break
     return census
 
@@ -110,17 +112,19 @@ def identify(state: ClusterState, address: Address) -> NodeIdentity | None:
 
     Returns None if the node refuses the login, has no cluster, or does not say.
     """
-    with contextlib.closing(ServerConnection(address, ANSWER_SECONDS, state.context)) as line:
-        line.send(encode_command(state.login) + encode_command(IDENTIFY))
-        login, reply = line.receive(2)
+    with contextlib.closing(ServerConnection(address, ANSWER_SECONDS, state.context)) as connection:
+        connection.send(encode_command(state.login) + encode_command(IDENTIFY))
+        login, reply = connection.receive(2)
         if isinstance(login, ReplyError):
             return None
-        if not (isinstance(reply, ReplyError) and state.binding.may_ask_info):
+        if not isinstance(reply, ReplyError):
             return NodeIdentity.from_hello(reply)
+        if not state.binding.may_ask_info:
+            return None
 
         # Release 0.8 does not understand IDENTIFY, but its INFO has the cluster's id.
-        line.send(encode_command(["INFO", "raft", "cluster"]))
-        (reply,) = line.receive(1)
+        connection.send(encode_command(["INFO", "raft", "cluster"]))
+        (reply,) = connection.receive(1)
     if isinstance(reply, ReplyError):
         state.binding.may_ask_info = reply.code != NoPerm.code
         return None

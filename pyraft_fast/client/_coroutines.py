@@ -31,9 +31,9 @@ from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._config.address import Address
 from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._census import investigate
-from pyraft_fast.client._rules import CONNECT_SECONDS, ClusterOperation, ClusterState, LineKey
+from pyraft_fast.client._rules import CONNECT_SECONDS, ClusterOperation, ClusterState, PoolKey
 from pyraft_fast.client._threads import snapshot_through
-from pyraft_fast.client._typed import asking
+from pyraft_fast.client._typed import call_sender
 from pyraft_fast.errors import CommandError, RaftException, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
@@ -70,7 +70,7 @@ class AsyncClient(BaseClient):
         """The commands of a machine: `await client[Orders].add("a", "pen", 3)`."""
         calls = self._calls.get(machine)
         if calls is None:
-            calls = self._calls[machine] = Calls(machine, asking(machine, self._start))
+            calls = self._calls[machine] = Calls(machine, call_sender(machine, self._start))
         return calls  # type: ignore[return-value]
 
     @contextlib.asynccontextmanager
@@ -155,7 +155,7 @@ class Attempt:
         return None
 
 
-class OwnLine:
+class BlockingAttempt:
     """Lets a blocking command's future cancel the task that waits for the reply.
 
     The task then closes its connection, which ends the wait on the node. Otherwise an abandoned
@@ -183,9 +183,9 @@ class ClusterSender(Sender):
         self.pid = os.getpid()
         self._client = client
         self._cluster = client._cluster
-        self._lines: set[AsyncLine] = set()  # every connection that may still be open
-        self._shared: dict[LineKey, AsyncLine] = {}
-        self._connecting: defaultdict[LineKey, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._connections: set[AsyncLine] = set()  # every connection that may still be open
+        self._shared: dict[PoolKey, AsyncLine] = {}
+        self._connecting: defaultdict[PoolKey, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._tasks: set[asyncio.Task[Any]] = set()  # asyncio keeps only weak references
         self._is_closed = False
 
@@ -206,24 +206,26 @@ class ClusterSender(Sender):
             call.finish(operation.closed())
             return
         try:
-            key = operation.route(), operation.kind.method is not None
+            group = operation.route()
         except RaftException as error:
             call.failed(error)
             return
-        operation.member = key[0].current
+        operation.member = group.current
+        is_for_calls = operation.kind.method is not None
+        key = group, is_for_calls
 
         if operation.kind.waits:
-            call.carrier = OwnLine(self._spawn(call, self._wait(call, key)))
-        elif (line := self._ready(key)) is not None:
-            self._send_on(line, call)
-            for address in key[0].claim_refresh(line.member, time.monotonic()):
-                self._refresh(key[0], address)
+            call.carrier = BlockingAttempt(self._spawn(call, self._attempt_blocking(call, key)))
+        elif (connection := self._usable_connection(key)) is not None:
+            self._send_on(connection, call)
+            for address in group.claim_refresh(connection.member, time.monotonic()):
+                self._refresh(group, address)
         else:
             self._spawn(call, self._connect_and_send(call, key))
 
     def _refresh(self, group: ClusterState, member: Address) -> None:
         """Refresh the list of members in the background."""
-        task = asyncio.get_running_loop().create_task(self._greet(group, member))
+        task = asyncio.get_running_loop().create_task(self._check_member(group, member))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -242,52 +244,53 @@ class ClusterSender(Sender):
         task.add_done_callback(ended)
         return task
 
-    def _send_on(self, line: AsyncLine, call: ClientCall) -> None:
-        call.operation.member = line.member
+    def _send_on(self, connection: AsyncLine, call: ClientCall) -> None:
+        call.operation.member = connection.member
         if not call.may_send():
             return
 
         try:
-            call.operation.enter(line.cluster)
-            frame = call.operation.frame(time.monotonic(), line.is_packed)
-            line.send(frame, Attempt(call, line.is_packed))
+            call.operation.enter(connection.cluster)
+            frame = call.operation.frame(time.monotonic(), connection.is_packed)
+            connection.send(frame, Attempt(call, connection.is_packed))
             if call.operation.is_slow:
-                line.allow_silence(call.operation.left(time.monotonic()))
+                connection.allow_silence(call.operation.left(time.monotonic()))
         except Uncertain as error:  # the client has changed clusters, so a retry is not safe
             call.finish(error)
         except (OSError, RaftException, TypeError) as error:
             call.failed(error)
 
-    async def _connect_and_send(self, call: ClientCall, key: LineKey) -> None:
+    async def _connect_and_send(self, call: ClientCall, key: PoolKey) -> None:
         try:
-            line = await self._line(key, call.operation.left(time.monotonic()))
+            connection = await self._get_connection(key, call.operation.left(time.monotonic()))
         except (OSError, RaftException) as error:
             call.failed(error)
         else:
-            self._send_on(line, call)
+            self._send_on(connection, call)
 
-    async def _wait(self, call: ClientCall, key: LineKey) -> None:
+    async def _attempt_blocking(self, call: ClientCall, key: PoolKey) -> None:
         """Make one attempt of a blocking command, with health checks while the node is silent."""
-        operation, silence = call.operation, self._client.silence
+        operation = call.operation
+        silence = self._client.silence
         member = operation.member
         try:
             left = operation.left(time.monotonic())
-            line = await within(left, self._connect(key, member, 0), "no connection")
+            connection = await within(left, self._connect(key, member, 0), "no connection")
         except (OSError, RaftException) as error:
             call.failed(error)
             return
 
-        attempt = Attempt(call, line.is_packed)
+        attempt = Attempt(call, connection.is_packed)
         try:
             if not call.may_send():
                 return
-            operation.enter(line.cluster)
-            answer = line.ask(operation.frame(time.monotonic(), line.is_packed))[0]
+            operation.enter(connection.cluster)
+            answer = connection.ask(operation.frame(time.monotonic(), connection.is_packed))[0]
 
             # Silence may mean that there is no item yet, or that the node is dead. A second
             # connection tells which. The command's timeout restarts while the node serves.
             while not (await asyncio.wait([answer], timeout=silence))[0]:
-                if not await self._greet(key[0], member):
+                if not await self._check_member(key[0], member):
                     raise TimeoutError(f"no answer within {silence:g} s")
                 operation.goes_on(time.monotonic())
             reply = answer.result()
@@ -298,18 +301,18 @@ class ClusterSender(Sender):
         else:
             attempt.set_result(reply)
         finally:
-            line.close()
+            connection.close()
 
     async def close(self) -> None:
         """End the sessions, close all connections, and fail the commands that are unanswered."""
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for group, farewell in self._cluster.farewells():
-                line = await self._line((group, False), CONNECT_SECONDS)
-                await within(CONNECT_SECONDS, line.ask(farewell)[0], "no answer")
+                connection = await self._get_connection((group, False), CONNECT_SECONDS)
+                await within(CONNECT_SECONDS, connection.ask(farewell)[0], "no answer")
 
         self._is_closed = True
-        for line in self._lines:
-            line.close()
+        for connection in self._connections:
+            connection.close()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
         # The remaining calls are queued or between two attempts, so no connection will fail them.
@@ -319,29 +322,30 @@ class ClusterSender(Sender):
 
     # Connections
 
-    def _ready(self, key: LineKey) -> AsyncLine | None:
+    def _usable_connection(self, key: PoolKey) -> AsyncLine | None:
         """The shared connection, if it is open and goes to the current member."""
-        line, group = self._shared.get(key), key[0]
-        if line is None or not line.is_open or line.member != group.current:
+        connection = self._shared.get(key)
+        group = key[0]
+        if connection is None or not connection.is_open or connection.member != group.current:
             return None
-        return line if group.may_reuse(line.cluster) else None
+        return connection if group.may_reuse(connection.cluster) else None
 
-    async def _line(self, key: LineKey, seconds: float) -> AsyncLine:
+    async def _get_connection(self, key: PoolKey, seconds: float) -> AsyncLine:
         """Return the shared connection, and wait up to `seconds` if it has to be opened."""
-        return await within(seconds, self._share(key), "no connection")
+        return await within(seconds, self._open_shared(key), "no connection")
 
-    async def _share(self, key: LineKey) -> AsyncLine:
+    async def _open_shared(self, key: PoolKey) -> AsyncLine:
         """Open the shared connection if necessary. One task connects while the others wait."""
         async with self._connecting[key]:
-            line = self._ready(key)
-            if line is None:
+            connection = self._usable_connection(key)
+            if connection is None:
                 if key in self._shared:
                     self._shared[key].finish()  # it closes after its pending replies
-                line = await self._connect(key, key[0].current, self._client.silence)
-                self._shared[key] = line
-        return line
+                connection = await self._connect(key, key[0].current, self._client.silence)
+                self._shared[key] = connection
+        return connection
 
-    async def _connect(self, key: LineKey, member: Address, silence: float) -> AsyncLine:
+    async def _connect(self, key: PoolKey, member: Address, silence: float) -> AsyncLine:
         """Open a connection and do the handshake. Raises OSError or RaftException.
 
         The connection fails if it owes a reply and is silent for `silence` seconds; 0 means never.
@@ -349,30 +353,31 @@ class ClusterSender(Sender):
         group, is_for_calls = key
         if self._is_closed:
             raise ConnectionResetError("this client is closed")
-        line = await AsyncLine.open(member, silence, CONNECT_SECONDS, self._cluster.context)
-        self._lines = {line for line in self._lines if line.is_open} | {line}
+        connection = await AsyncLine.open(member, silence, CONNECT_SECONDS, self._cluster.context)
+        self._connections = {other for other in self._connections if other.is_open}
+        self._connections.add(connection)
 
         try:
             if self._is_closed:  # `close` ran while we were connecting
                 raise ConnectionResetError("this client is closed")
-            greeting, count = group.greeting(is_for_calls)
+            handshake, count = group.handshake(is_for_calls)
             sent = time.monotonic()
-            answers = line.ask(greeting, count)
+            answers = connection.ask(handshake, count)
             await within(self._client.silence, answers[-1], "no answer")  # they arrive in order
             replies = [answer.result() for answer in answers]
             received = time.monotonic()
 
-            line.cluster = group.recognize(member, replies)
-            if line.cluster is None:
-                line.cluster = await asyncio.to_thread(investigate, group, member, replies)
-            if group.greeted(replies, sent, received):
-                line.expect_packed()
+            connection.cluster = group.recognize(member, replies)
+            if connection.cluster is None:
+                connection.cluster = await asyncio.to_thread(investigate, group, member, replies)
+            if group.finish_handshake(replies, sent, received):
+                connection.expect_packed()
         except BaseException:
-            line.close()
+            connection.close()
             raise
-        return line
+        return connection
 
-    async def _greet(self, group: ClusterState, member: Address) -> bool:
+    async def _check_member(self, group: ClusterState, member: Address) -> bool:
         """Return whether a node serves, by a handshake that also refreshes the list of members."""
         try:
             (await self._connect((group, False), member, self._client.silence)).close()

@@ -47,8 +47,8 @@ class GroupMap:
     """
 
     def __init__(self, home: int | None) -> None:
-        self.is_needed = False  # a node has said that there are groups
-        self.doubted: set[int] = set()  # groups whose next command fetches the map first
+        self.is_sharded = False  # a node has said that there are groups
+        self.stale_groups: set[int] = set()  # groups whose next command fetches the map first
         self.members: dict[int, list[Address]] = {}  # by group, with the leader first
         self.stays_home = False  # every command goes to `home`
         self._home = home
@@ -63,7 +63,7 @@ class GroupMap:
         for listed in reply:
             for first, last in listed["slots"]:
                 self._owners[first : last + 1] = bytes([listed["group"]]) * (last + 1 - first)
-        self.doubted.clear()
+        self.stale_groups.clear()
 
         group: int | None = next((group["group"] for group in reply if group["is_mine"]), None)
         self._reachable = group or 0
@@ -73,13 +73,16 @@ class GroupMap:
         """The group for a command, or None if the map must be fetched. Raises CommandError."""
         slot = None if self.stays_home else slot
         group = self._choose(name, slot) if self.members else None
-        return group if group in self.members and group not in self.doubted else None
+        return group if group in self.members and group not in self.stale_groups else None
 
     def _choose(self, name: str, slot: int | None) -> int:
-        if slot in (MACHINE, ANYWHERE):
-            return 0 if slot == MACHINE else self._reachable
+        if slot == MACHINE:
+            return 0
+        if slot == ANYWHERE:
+            return self._reachable
         if slot is not None:
             return self._owners[slot]
+
         if self._home is None and name.lower() in PER_GROUP:
             raise CommandError(f"{name} concerns one group; choose it with Client(..., group=N)")
         if (self._home or 0) not in self.members:
@@ -94,11 +97,11 @@ class GroupMap:
         """
         slot, _, endpoint = text.partition(" ")
         host, _, port = endpoint.rpartition(":")
-        self.is_needed = True
+        self.is_sharded = True
         for group, members in self.members.items():
             if Address(host, int(port)) in members:
                 self._owners[int(slot)] = group
                 break
         else:
-            self.doubted.add(self._owners[int(slot)])
+            self.stale_groups.add(self._owners[int(slot)])
         return int(slot)

@@ -62,14 +62,14 @@ logger = get_logger(__name__)
 CONNECT_SECONDS: Final = 2.0
 REFRESH_SECONDS: Final = 30.0  # between two handshakes of a client that is in use
 SLOTS: Final = ["CLUSTER", "SLOTS"]
-DETAILS: Final = [
-    "CLIENT",
-    "SETINFO",
-    "ERRORS",
-    "DETAILED",
-]  # errors bring their class and traceback
+DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]  # errors bring class and traceback
 PACKED: Final = ["CLIENT", "SETINFO", "CALLS", "PACKED"]  # the connection will carry packed calls
 GROUPS: Final = ["RAFT.GROUPS"]
+
+# The positions of some replies in a handshake.
+LOGIN_REPLY: Final = 0
+CLOCK_REPLY: Final = 2
+MEMBERS_REPLY: Final = 4  # to SLOTS, or to GROUPS in a sharded cluster
 CLOCK_MARGIN_SECONDS: Final = 5.0  # two estimates of a group's clock may differ by this much
 
 # As in Redis, these lack the flag `write`. But they have effects, so they too must run only once.
@@ -110,7 +110,8 @@ def _size(word: Any) -> int:
 
 def is_login_refused(replies: Sequence[Any]) -> bool:
     """Whether a handshake has failed because of its user or password."""
-    return isinstance(replies[0], ReplyError) and replies[0].code in (NoAuth.code, WrongPass.code)
+    login = replies[LOGIN_REPLY]
+    return isinstance(login, ReplyError) and login.code in (NoAuth.code, WrongPass.code)
 
 
 def _members_in(slots: Any) -> list[Address]:
@@ -134,13 +135,13 @@ class ClusterState:
         tls: ssl.SSLContext | str | None = None,
         group: int | None = None,
     ) -> None:
-        named = read_members(members, tls)
-        user = named.user or user
-        password = named.password if password is None else password
-        database = named.database or database
+        parsed = read_members(members, tls)
+        user = parsed.user or user
+        password = parsed.password if password is None else password
+        database = parsed.database or database
 
-        self.context = named.context  # for TLS; None without
-        self.given = named.members  # the addresses that the program has passed in
+        self.context = parsed.context  # for TLS; None without
+        self.given = parsed.members  # the addresses that the program has passed in
         self.members = self.given  # those, plus the ones that handshakes reveal
         self._has_warned = False
         self.current = self.given[0]  # the member to send to
@@ -152,7 +153,7 @@ class ClusterState:
 
         # The handshake is one pipeline. It reads the clock linearizably before it sets the client's
         # own read level. That read succeeds only on a node that has a leader and has caught up.
-        self._greeting = [
+        self._handshake = [
             self.login,
             ["CLIENT", "CONSISTENCY", "linearizable"],
             ["RAFT.CLOCK"],
@@ -170,17 +171,17 @@ class ClusterState:
 
         self.map = GroupMap(group)
         self.number: int | None = None  # the group's number, in the copies that `group` makes
-        self._forget()
+        self._reset_sessions_and_groups()
 
-    def _forget(self) -> None:
+    def _reset_sessions_and_groups(self) -> None:
         self.sessions = Sessions(keeps_types=False)
         self.typed_sessions = Sessions(keeps_types=True)  # for calls to machines
         self._groups: dict[int | None, ClusterState] = {}
 
-    def twin(self) -> ClusterState:
+    def with_new_sessions(self) -> ClusterState:
         """A copy with its own sessions, for another client."""
         other = copy(self)
-        other._forget()
+        other._reset_sessions_and_groups()
         return other
 
     def group(self, name: str, slot: int | None) -> ClusterState:
@@ -190,7 +191,7 @@ class ClusterState:
         which has all known addresses. A handshake with any of them updates the map and raises
         TryAgain, so the next attempt finds the real group. Raises CommandError if no group fits.
         """
-        if not self.map.is_needed:
+        if not self.map.is_sharded:
             return self
 
         number = self.map.group_of(name, slot)
@@ -200,7 +201,7 @@ class ClusterState:
             group = copy(self)
             group.number = number
             group.clock = ClusterClock()
-            group._greeting = [GROUPS if words == SLOTS else words for words in self._greeting]
+            group._handshake = [GROUPS if words == SLOTS else words for words in self._handshake]
             group.current = self.current if number is None else known.get(number, self.given)[0]
             group = self._groups.setdefault(number, group)  # another thread may have been faster
 
@@ -212,16 +213,16 @@ class ClusterState:
 
     # Connections
 
-    def greeting(self, is_for_calls: bool) -> tuple[bytes, int]:
+    def handshake(self, is_for_calls: bool) -> tuple[bytes, int]:
         """The handshake for a new connection, and the number of replies to expect."""
-        commands = [*self._greeting, PACKED] if is_for_calls else self._greeting
+        commands = [*self._handshake, PACKED] if is_for_calls else self._handshake
         return b"".join(map(encode_command, commands)), len(commands)
 
     def recognize(self, member: Address, replies: Sequence[Any]) -> KnownCluster | None:
         """Check by its handshake that a node belongs to the client's cluster, and return that.
 
         Returns None if other nodes must be asked, which `_census.investigate` does. Errors among
-        the replies are left for `greeted` to raise. A new client may choose its cluster here.
+        the replies are left for `finish_handshake`. A new client may choose its cluster here.
         """
         cluster = self.binding.cluster
 
@@ -229,10 +230,10 @@ class ClusterState:
         if is_login_refused(replies):
             return None if cluster.ids else cluster
 
-        # A node that could not read the clock does not serve, and `greeted` will reject it. Its
-        # identity only matters to a client that already has a cluster to compare it with.
+        # A node that could not read the clock does not serve, so `finish_handshake` will reject it.
+        # Its identity only matters to a client that already has a cluster to compare it with.
         node = self.identity_in(replies)
-        if isinstance(replies[2], ReplyError) and not (node and cluster.ids):
+        if isinstance(replies[CLOCK_REPLY], ReplyError) and not (node and cluster.ids):
             return cluster
 
         # A node of an earlier release names its cluster only in INFO. Without that, we trust it.
@@ -245,7 +246,7 @@ class ClusterState:
 
     def identity_in(self, replies: Sequence[Any]) -> NodeIdentity | None:
         """A node's description of itself, from its handshake."""
-        return NodeIdentity.from_hello(replies[self._greeting.index(IDENTIFY)])
+        return NodeIdentity.from_hello(replies[self._handshake.index(IDENTIFY)])
 
     def is_undisputed(self, member: Address, node: NodeIdentity, replies: Sequence[Any]) -> bool:
         """Whether a new client can take this node's cluster without asking its other addresses.
@@ -253,22 +254,33 @@ class ClusterState:
         It can if more than half of the given addresses are members of that cluster. Exactly half is
         enough unless the node is the only member, as it would be after losing its files.
         """
-        has_groups = node.cluster != node.group or GROUPS in self._greeting
-        members = {member} if has_groups else {member, *_members_in(replies[4])}
-        lead = 2 * len(members.intersection(self.given)) - len(set(self.given))
-        return lead > 0 or (lead == 0 and node.member_count > 1)
+        has_groups = node.cluster != node.group or GROUPS in self._handshake
+        members = {member} if has_groups else {member, *_members_in(replies[MEMBERS_REPLY])}
+        inside_count = len(set(self.given) & members)
+        outside_count = len(set(self.given) - members)
+        if inside_count == outside_count:
+            return node.member_count > 1
+        return inside_count > outside_count
 
     def known_addresses(self) -> list[Address]:
         """The given addresses, and those of the members of all groups."""
         return list(dict.fromkeys(chain(self.given, self.members, *self.map.members.values())))
 
-    def greeted(self, replies: Sequence[Any], sent: float, received: float) -> bool:
+    def finish_handshake(self, replies: Sequence[Any], sent: float, received: float) -> bool:
         """Process the handshake's replies and timing. Raises RaftException if it was refused.
 
         Returns whether the connection carries packed calls, which nodes of release 0.6 refuse.
         """
-        count = len(self._greeting)
-        self._learn_from(replies[:count], sent, received)
+        count = len(self._handshake)
+        self._check_mode(replies[LOGIN_REPLY])
+        self._raise_if_refused(replies[:count])
+
+        self.kinds.clear()  # the program may have been upgraded
+        if GROUPS in self._handshake:
+            self._learn_groups(replies[MEMBERS_REPLY])
+        else:
+            self._learn_members(replies[MEMBERS_REPLY])
+        self.clock.sample(replies[CLOCK_REPLY], sent, received)
         self._refresh_at = received + REFRESH_SECONDS
         return replies[count:] == ["OK"]
 
@@ -283,7 +295,8 @@ class ClusterState:
         """
         if now < self._refresh_at and not self._has_left_given:
             return ()
-        self._refresh_at, self._has_left_given = now + REFRESH_SECONDS, False
+        self._refresh_at = now + REFRESH_SECONDS
+        self._has_left_given = False
         return [member] if member in self.given else [member, next(self._given_in_turn)]
 
     def may_reuse(self, cluster: object) -> bool:
@@ -294,35 +307,42 @@ class ClusterState:
         """
         return cluster is self.binding.cluster and self.clock.is_known
 
-    def _learn_from(self, replies: Sequence[Any], sent: float, received: float) -> None:
-        # A client assumes that there are no groups until HELLO says otherwise. If we have sent the
-        # wrong kind of handshake, the next attempt will send the right one.
-        if isinstance(replies[0], dict):
-            self.map.is_needed = replies[0].get("mode") == "cluster"
-            if self.map.is_needed != (GROUPS in self._greeting):
-                raise TryAgain(f"the node is in {replies[0].get('mode')} mode")
+    def _check_mode(self, hello: Any) -> None:
+        """Note whether the cluster is sharded, and raise TryAgain if we had assumed otherwise.
 
-        for words, reply in zip(self._greeting, replies, strict=True):
-            if isinstance(reply, ReplyError):
-                if words == SLOTS and reply.code == NoPerm.code:
-                    self._warn_of_one_member()
-                    continue
-                if words in (DETAILS, IDENTIFY):
-                    continue  # an earlier release, or a user without that permission
-                if words == ["RAFT.CLOCK"] and reply.code == "ERR":
-                    raise TryAgain("its release is too old for this client")
-                raise failure_of(reply, self.failures)
+        A new client assumes that it is not. The next attempt sends the right kind of handshake.
+        """
+        if isinstance(hello, dict):
+            self.map.is_sharded = hello.get("mode") == "cluster"
+            if self.map.is_sharded != (GROUPS in self._handshake):
+                raise TryAgain(f"the node is in {hello.get('mode')} mode")
 
-        self.kinds.clear()  # the program may have been upgraded
-        if GROUPS in self._greeting:
-            if self.map.learn(replies[4]) != self.number or self.number is None:
-                raise TryAgain("it is not known to be in the right group")
-            self.clock.sample(replies[2], sent, received)
-            return
-        self.clock.sample(replies[2], sent, received)
-        found = _members_in(replies[4])
+    def _raise_if_refused(self, replies: Sequence[Any]) -> None:
+        """Raise the first error in a handshake, except for commands that we can do without."""
+        for words, reply in zip(self._handshake, replies, strict=True):
+            if not isinstance(reply, ReplyError):
+                continue
+            if words == SLOTS and reply.code == NoPerm.code:
+                self._warn_of_one_member()
+                continue
+            if words in (DETAILS, IDENTIFY):
+                continue  # an earlier release, or a user without that permission
+            if words == ["RAFT.CLOCK"] and reply.code == "ERR":
+                raise TryAgain("its release is too old for this client")
+            raise failure_of(reply, self.failures)
+
+    def _learn_groups(self, reply: Any) -> None:
+        """Update the map, and raise TryAgain unless the node is in the group that we want."""
+        group_of_node = self.map.learn(reply)
+        if self.number is None or group_of_node != self.number:
+            raise TryAgain("it is not known to be in the right group")
+
+    def _learn_members(self, reply: Any) -> None:
+        found = _members_in(reply)
+        # If we use TLS and none of the announced ports is one of ours, they are the plain ports.
         if self.context is not None and not self._ports(found) & self._ports(self.given):
-            found = []  # these are ports without TLS
+            found = []
+
         # Keep the given addresses: the announced ones may only work inside the cluster's network.
         self.members = list(dict.fromkeys([*self.given, *found]))
 
@@ -354,7 +374,7 @@ class ClusterState:
             # We have reached the end of the group's list. The group may have other members by now,
             # or be gone, so fetch the map again.
             if at == len(members) and self.number is not None:
-                self.map.doubted.add(self.number)
+                self.map.stale_groups.add(self.number)
 
     # Commands
 
@@ -376,7 +396,7 @@ class ClusterState:
 
         flags = described[2]
         is_write = "write" in flags or name.lower() in UNFLAGGED_WRITES
-        if self.map.is_needed and name.lower() == "function":
+        if self.map.is_sharded and name.lower() == "function":
             is_write = False  # groups share functions by themselves, and accept a change twice
         kind = CommandKind(is_write, "readonly" in flags, "blocking" in flags, key_at=described[3])
         self.kinds[name] = kind
@@ -385,7 +405,7 @@ class ClusterState:
     def farewells(self) -> list[tuple[ClusterState, bytes]]:
         """The commands that end all sessions, each with the group to send it to."""
         sessions = [*self.sessions.close(), *self.typed_sessions.close()]
-        if not self.map.is_needed:
+        if not self.map.is_sharded:
             return [(self, encode_command(words)) for words in farewells(sessions)]
 
         # A session may have written to any group that we have used. Each group must remember it
@@ -400,7 +420,7 @@ class ClusterState:
 
 
 # Connections with the same key are interchangeable: (their group, whether they are for calls).
-LineKey: TypeAlias = tuple[ClusterState, bool]
+PoolKey: TypeAlias = tuple[ClusterState, bool]
 
 
 class ClusterOperation(Operation):
@@ -409,9 +429,9 @@ class ClusterOperation(Operation):
     __slots__ = (
         "_cluster",
         "_group",
-        "_moved",
         "_redirection",
         "_sent_to",
+        "_unconfirmed_moved",
         "is_slow",
         "member",
         "slot",
@@ -431,7 +451,7 @@ class ClusterOperation(Operation):
         self.slot: int | None = None
         self.is_slow = False  # if set, wait for the whole timeout, and not just for `silence`
         self._cluster = self._group = cluster
-        self._moved: ReplyError | None = None  # a MOVED that came before we knew of any groups
+        self._unconfirmed_moved: ReplyError | None = None  # it came before we knew of any groups
         self._redirection: Moved | None = None  # the latest error that was a redirection
         self._sent_to: object = None  # the `KnownCluster` of the earlier attempts
 
@@ -439,13 +459,14 @@ class ClusterOperation(Operation):
         """Choose the group for the next attempt. Raises RaftException."""
         # We took a MOVED for a sign of groups, but a handshake has since shown that there are none.
         # So it was a script's own error, which belongs to the caller.
-        if self._moved is not None and not self._cluster.map.is_needed:
-            raise failure_of(self._moved, self._cluster.failures, self.kind.module)
+        if self._unconfirmed_moved is not None and not self._cluster.map.is_sharded:
+            raise failure_of(self._unconfirmed_moved, self._cluster.failures, self.kind.module)
 
-        if self._cluster.map.is_needed or self._group is not self._cluster:
+        if self._cluster.map.is_sharded or self._group is not self._cluster:
             if self.slot is None:
                 self.slot = guess_slot(self.words, self.kind.key_at)
-            before, self._group = self._group, self._cluster.group(str(self.words[0]), self.slot)
+            before = self._group
+            self._group = self._cluster.group(str(self.words[0]), self.slot)
             self.clock = self._group.clock
             if self._session is not None and self._group is not before:
                 self._session.until_ms = 0  # convert the deadline again, for this group's clock
@@ -504,7 +525,7 @@ class ClusterOperation(Operation):
         moved = redirection(reply)
         if moved is None:
             return failure_of(reply, self._cluster.failures, self.kind.module)
-        self._moved = reply if self._group is self._cluster else None
+        self._unconfirmed_moved = reply if self._group is self._cluster else None
         return self.redirected(moved)
 
     def redirected(self, moved: Moved) -> Moved:

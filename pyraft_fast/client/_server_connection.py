@@ -43,13 +43,14 @@ class ServerConnection:
 
     def expect_packed(self) -> None:
         """Stop decoding replies as text, because they will hold the msgpack of packed calls."""
-        self.is_packed, self._parser = True, ReplyParser(text=False)
+        self.is_packed = True
+        self._parser = ReplyParser(text=False)
 
-    def is_quiet(self) -> bool:
+    def has_no_input(self) -> bool:
         """Whether there is nothing to read. If an idle connection is readable, it is broken."""
         return not self._poll.poll(0)
 
-    def limit(self, seconds: float) -> None:
+    def set_timeout(self, seconds: float) -> None:
         """Set the timeout for sending and receiving."""
         if seconds != self._seconds:
             self._seconds = seconds
@@ -75,7 +76,7 @@ class ServerConnection:
                 raise ConnectionResetError(f"invalid reply: {error}") from None
         return replies
 
-    def end(self) -> None:
+    def interrupt(self) -> None:
         """Interrupt a thread that is waiting for a reply. Safe to call from any thread."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)

@@ -34,10 +34,10 @@ from pyraft_fast.client._rules import (
     GROUPS,
     ClusterOperation,
     ClusterState,
-    LineKey,
+    PoolKey,
 )
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.client._typed import asking
+from pyraft_fast.client._typed import call_sender
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
@@ -74,8 +74,8 @@ class Client(BaseClient):
     """
 
     def _set_up(self) -> None:
-        self._lines: set[ServerConnection] = set()  # idle or in use
-        self._free: defaultdict[LineKey, list[ServerConnection]] = defaultdict(list)
+        self._connections: set[ServerConnection] = set()  # idle or in use
+        self._idle: defaultdict[PoolKey, list[ServerConnection]] = defaultdict(list)
         self._calls: dict[type[Machine], Any] = {}
         self._only: Address | None = None  # set by `stay`
         self._is_closed = False
@@ -107,7 +107,7 @@ class Client(BaseClient):
             answer.set(self._run(words, kind, None))
             return answer
 
-        return Waiting(lambda kind: None, asking(machine, send))[machine]
+        return Waiting(lambda kind: None, call_sender(machine, send))[machine]
 
     def snapshot(self, machine: type[M], *others: type[Machine]) -> AbstractContextManager[M]:
         """A read-only copy of a machine in this process: `with client.snapshot(Desk) as desk`.
@@ -121,7 +121,7 @@ class Client(BaseClient):
     def groups(self) -> list[int]:
         """The numbers of the cluster's groups; empty if it is not divided into groups."""
         self._run(("RAFT.CLOCK",), READ, None)  # forces a handshake, which reveals any groups
-        if not self._cluster.map.is_needed:
+        if not self._cluster.map.is_sharded:
             return []
         return [group["group"] for group in self._run(GROUPS, READ, None)]
 
@@ -137,22 +137,22 @@ class Client(BaseClient):
 
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
             for group, farewell in self._cluster.farewells():
-                line = self._line((group, False), CONNECT_SECONDS)
+                connection = self._get_connection((group, False), CONNECT_SECONDS)
                 try:
-                    line.limit(CONNECT_SECONDS)
-                    line.send(farewell)
-                    line.receive(1)
+                    connection.set_timeout(CONNECT_SECONDS)
+                    connection.send(farewell)
+                    connection.receive(1)
                 finally:
-                    self._drop(line)
+                    self._drop(connection)
 
         # Wake the threads that wait for replies. They close their own connections, and we close the
         # idle ones.
         self._is_closed = True
-        for line in list(self._lines):
-            line.end()
-        for free in list(self._free.values()):
-            while free:
-                self._drop(free.pop())
+        for connection in list(self._connections):
+            connection.interrupt()
+        for idle in list(self._idle.values()):
+            while idle:
+                self._drop(idle.pop())
 
     def __enter__(self) -> Self:
         return self
@@ -165,13 +165,13 @@ class Client(BaseClient):
     def _run(self, words: Any, kind: CommandKind, timeout: float | None) -> Any:
         """Attempt a command until it has an answer or a final error."""
         if self._pid != os.getpid():
-            self._start_anew()
+            self._reset_after_fork()
 
         seconds = self.timeout if timeout is None else timeout
         operation = ClusterOperation(self._cluster, words, kind, time.monotonic(), seconds)
         try:
             while not self._is_closed:
-                value, is_lost = self._try(operation)
+                value, is_lost = self._attempt(operation)
                 if not isinstance(value, BaseException):
                     return value
                 time.sleep(operation.pause_after(value, time.monotonic(), is_lost))
@@ -179,7 +179,7 @@ class Client(BaseClient):
         finally:
             operation.end()
 
-    def _try(self, operation: ClusterOperation) -> tuple[Any, bool]:
+    def _attempt(self, operation: ClusterOperation) -> tuple[Any, bool]:
         """Make one attempt. Returns its answer or error, and whether its connection was lost."""
         try:
             group = operation.route()
@@ -189,40 +189,43 @@ class Client(BaseClient):
         key = group, operation.kind.method is not None
         operation.member = self._only or group.current
         try:
-            line = self._line(key, operation.left(time.monotonic()))
+            connection = self._get_connection(key, operation.left(time.monotonic()))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
             return error, False
-        operation.member = line.member
+
+        operation.member = connection.member
         try:
-            operation.enter(line.cluster)
+            operation.enter(connection.cluster)
             now = time.monotonic()
-            left = operation.left(now)
-            line.limit(left if operation.is_slow else min(self.silence, left))
-            line.send(operation.frame(now, line.is_packed))
-            reply = self._receive(group, line, operation)
+            left_seconds = operation.left(now)
+            connection.set_timeout(
+                left_seconds if operation.is_slow else min(self.silence, left_seconds)
+            )
+            connection.send(operation.frame(now, connection.is_packed))
+            reply = self._receive(group, connection, operation)
         except OSError as error:
-            self._drop(line)
+            self._drop(connection)
             _raise_if_signalled(error)
             return error, True
         except CommandError as error:  # it cannot be encoded for this node
-            self._drop(line)
+            self._drop(connection)
             return error, False
         except BaseException:
-            self._drop(line)
+            self._drop(connection)
             raise
 
         if self._is_closed:
-            self._drop(line)
+            self._drop(connection)
         else:
-            self._free[key].append(line)
-            for address in group.claim_refresh(line.member, now):
+            self._idle[key].append(connection)
+            for address in group.claim_refresh(connection.member, now):
                 seconds = min(REFRESH_WAIT_SECONDS, operation.left(time.monotonic()))
-                self._greet(group, address, seconds)
-        return operation.read(reply, line.is_packed), False
+                self._check_member(group, address, seconds)
+        return operation.read(reply, connection.is_packed), False
 
     def _receive(
-        self, group: ClusterState, line: ServerConnection, operation: ClusterOperation
+        self, group: ClusterState, connection: ServerConnection, operation: ClusterOperation
     ) -> Any:
         """Wait for one reply. Raises TimeoutError if the node is silent for too long.
 
@@ -231,49 +234,58 @@ class Client(BaseClient):
         """
         while True:
             try:
-                return line.receive(1)[0]
+                return connection.receive(1)[0]
             except TimeoutError as error:
                 _raise_if_signalled(error)
-                if not (operation.kind.waits and self._greet(group, line.member, self.silence)):
+                if not (
+                    operation.kind.waits
+                    and self._check_member(group, connection.member, self.silence)
+                ):
                     raise
                 operation.goes_on(time.monotonic())
 
     # Connections
 
-    def _line(self, key: LineKey, seconds: float) -> ServerConnection:
+    def _get_connection(self, key: PoolKey, seconds: float) -> ServerConnection:
         """Borrow a connection to the current member. Stale ones in the pool are closed."""
         group = key[0]
         member = self._only or group.current
         with contextlib.suppress(IndexError):  # the pool is empty
             while True:
-                line = self._free[key].pop()
-                if line.member == member and group.may_reuse(line.cluster) and line.is_quiet():
-                    return line
-                self._drop(line)
+                connection = self._idle[key].pop()
+                if (
+                    connection.member == member
+                    and group.may_reuse(connection.cluster)
+                    and connection.has_no_input()
+                ):
+                    return connection
+                self._drop(connection)
         return self._connect(key, member, seconds)
 
-    def _connect(self, key: LineKey, member: Address, seconds: float) -> ServerConnection:
+    def _connect(self, key: PoolKey, member: Address, seconds: float) -> ServerConnection:
         """Open a connection and do the handshake. Raises OSError or RaftException."""
         group, is_for_calls = key
-        line = ServerConnection(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
-        self._lines.add(line)
+        connection = ServerConnection(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
+        self._connections.add(connection)
         try:
-            line.limit(min(self.silence, seconds))
-            greeting, count = group.greeting(is_for_calls)
+            connection.set_timeout(min(self.silence, seconds))
+            handshake, count = group.handshake(is_for_calls)
             sent = time.monotonic()
-            line.send(greeting)
-            replies = line.receive(count)
+            connection.send(handshake)
+            replies = connection.receive(count)
             received = time.monotonic()
 
-            line.cluster = group.recognize(member, replies) or investigate(group, member, replies)
-            if group.greeted(replies, sent, received):
-                line.expect_packed()
+            connection.cluster = group.recognize(member, replies) or investigate(
+                group, member, replies
+            )
+            if group.finish_handshake(replies, sent, received):
+                connection.expect_packed()
         except BaseException:
-            self._drop(line)
+            self._drop(connection)
             raise
-        return line
+        return connection
 
-    def _greet(self, group: ClusterState, member: Address, seconds: float) -> bool:
+    def _check_member(self, group: ClusterState, member: Address, seconds: float) -> bool:
         """Return whether a node serves, by a handshake that also refreshes the list of members."""
         try:
             self._drop(self._connect((group, False), member, seconds))
@@ -282,15 +294,15 @@ class Client(BaseClient):
             return False
         return True
 
-    def _drop(self, line: ServerConnection) -> None:
-        self._lines.discard(line)
-        line.close()
+    def _drop(self, connection: ServerConnection) -> None:
+        self._connections.discard(connection)
+        connection.close()
 
-    def _start_anew(self) -> None:
+    def _reset_after_fork(self) -> None:
         """After a fork, drop the connections that belong to the parent."""
-        for line in self._lines:
-            line.close()
-        self._lines, self._free = set(), defaultdict(list)
+        for connection in self._connections:
+            connection.close()
+        self._connections, self._idle = set(), defaultdict(list)
         self._pid = os.getpid()
 
 
@@ -308,7 +320,9 @@ def snapshot_through(
     )
 
     own = Client.__new__(Client)
-    own.timeout, own.silence, own._cluster = client.timeout, client.silence, client._cluster.twin()
+    own.timeout = client.timeout
+    own.silence = client.silence
+    own._cluster = client._cluster.with_new_sessions()
     own._cluster.map = GroupMap(0)  # in a sharded cluster, group 0 has the machines
     own._set_up()
     with own, ProgressLine(sys.stderr) as progress, spooled(fetch(own, progress)) as path:

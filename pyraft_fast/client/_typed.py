@@ -33,7 +33,7 @@ from pyraft_fast.protocol._plain import pack_plain
 Send = Callable[[list[Any], CommandKind], Future]
 
 
-def asking(machine: type[Machine], send: Send) -> Ask:
+def call_sender(machine: type[Machine], send: Send) -> Ask:
     """Return the function through which the proxy `client[machine]` sends its calls.
 
     It adds the caller's version to the command's name, as in "orders.add@2", so that a node on
@@ -70,46 +70,58 @@ def check_arguments(method: Method, words: Sequence[Any]) -> None:
     The node cannot do this for us: on the wire, the number 5 and the string "5" look the same.
     """
     for at, word in enumerate(words[1:]):
-        parameter = method.parameters[at] if at < len(method.parameters) else method.more
-
+        parameter = _parameter_at(method, at)
         # `read` would refuse a time in a named zone, although Python callers may pass one.
         if parameter is not None and not parameter.form.names_zone(word):
             parameter.read(word, is_typed=True)
 
 
 def written(method: Method, words: Sequence[Any]) -> list[Any]:
-    """A call's words as text. Raises CommandError for an argument that would arrive changed."""
+    """Return a call's words as text. Raises CommandError if an argument would arrive changed."""
     check_arguments(method, words)
+    arguments = _without_trailing_nones(method, words[1:])
+    texts = [_as_text(method, _parameter_at(method, at), word) for at, word in enumerate(arguments)]
+    return [words[0], *texts]
 
-    # Text has no None, so leave out trailing arguments for which None is the default anyway.
+
+def _parameter_at(method: Method, at: int) -> Parameter | None:
+    """Return the parameter for an argument. Surplus ones belong to `*args`, if there is that."""
+    return method.parameters[at] if at < len(method.parameters) else method.more
+
+
+def _without_trailing_nones(method: Method, arguments: Sequence[Any]) -> Sequence[Any]:
+    """Drop each None at the end that is its parameter's default anyway, since text has no None."""
+    if len(arguments) > len(method.parameters):  # the last ones belong to `*args`
+        return arguments
     defaults = [parameter.default for parameter in method.signature.parameters.values()]
-    while len(words) > method.least + 1 and words[-1] is None:
-        if len(words) > len(method.parameters) + 1 or defaults[len(words) - 2] is not None:
-            break
-        words = words[:-1]
+    count = len(arguments)
+    while count > method.least and arguments[count - 1] is None and defaults[count - 1] is None:
+        count -= 1
+    return arguments[:count]
 
-    sent = [words[0]]
-    for at, word in enumerate(words[1:]):
-        parameter = method.parameters[at] if at < len(method.parameters) else method.more
-        if parameter is not None and _becomes_text(parameter, word):
-            raise CommandError(
-                f"{method.name}: {parameter.name} would arrive as a string, because this node "
-                "takes calls only as text: upgrade it to release 0.7"
-            )
-        if word is None:
-            word = "null"
-        elif isinstance(word, bool):
-            word = _spelled(word, parameter)
-        elif isinstance(word, (list, tuple, dict)):
-            text = to_json(_with_text_keys(word))
-            if parameter is not None and _loses_bytes(parameter.form, word, text):
-                raise CommandError(
-                    f"{method.name}: {parameter.name} has bytes that would arrive as base64, "
-                    "because this node takes calls only as text: upgrade it to release 0.7"
-                )
-            word = text.encode()
-        sent.append(word)
-    return sent
+
+def _as_text(method: Method, parameter: Parameter | None, word: Any) -> Any:
+    """Encode one argument. Strings, bytes and numbers are left to the RESP encoder."""
+    if parameter is not None and _becomes_text(parameter, word):
+        raise CommandError(
+            f"{method.name}: {parameter.name} would arrive as a string, because this node "
+            "takes calls only as text: upgrade it to release 0.7"
+        )
+
+    if word is None:
+        return "null"
+    if isinstance(word, bool):
+        return _encode_bool(word, parameter)
+    if not isinstance(word, (list, tuple, dict)):
+        return word
+
+    text = to_json(_with_text_keys(word))
+    if parameter is not None and _loses_bytes(parameter.form, word, text):
+        raise CommandError(
+            f"{method.name}: {parameter.name} has bytes that would arrive as base64, "
+            "because this node takes calls only as text: upgrade it to release 0.7"
+        )
+    return text.encode()
 
 
 def _becomes_text(parameter: Parameter, word: Any) -> bool:
@@ -142,7 +154,7 @@ def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
     return not Counter(before) <= Counter(after)
 
 
-def _spelled(word: bool, parameter: Parameter | None) -> int | str:
+def _encode_bool(word: bool, parameter: Parameter | None) -> int | str:
     """Encode True as 1, or as "true" for a type such as `int | bool`, where 1 stays a number."""
     traits = None if parameter is None else parameter.form.traits
     is_mixed = traits and traits.hides_bools and not traits.kinds & {StrType, AnyType}

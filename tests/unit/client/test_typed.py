@@ -15,7 +15,7 @@ from pydantic import SecretBytes
 from pyraft_fast import Machine, RaftNode, write
 from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._native._resp import Parser, ReplyParser, encode, encode_command
-from pyraft_fast.client._typed import asking, written
+from pyraft_fast.client._typed import call_sender, written
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.shape import shape_of
@@ -81,7 +81,7 @@ def files(tmp_path: Any) -> Iterator[Any]:
         answer.set(replies.take()[0])
         return answer
 
-    yield Waiting(lambda kind: None, asking(Files, send))[Files]
+    yield Waiting(lambda kind: None, call_sender(Files, send))[Files]
 
 
 def test_values_come_back_as_they_were(files: Any) -> None:
