@@ -40,11 +40,11 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.ready.locks import Locks
 
-PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # temporary, e.g. during an election
+TRANSIENT_ERRORS: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # as during an election
 
 # After these errors from `withdraw`, we fall back on `release`. A node of release 0.6 lacks the
 # command, and a user's permissions may not include it.
-NO_WITHDRAW: Final = (CommandError, NoPerm, TryAgain)
+WITHDRAW_REFUSALS: Final = (CommandError, NoPerm, TryAgain)
 RETRY_SECONDS: Final = 0.1
 CLEANUP_SECONDS: Final = 1.0  # how long a cancelled task waits for its lock to be freed
 
@@ -76,21 +76,28 @@ class Lock:
 
         self._in_use = threading.Lock()
         self._pid = os.getpid()  # of the process that `_in_use` and `_owner` belong to
-        self.name, self.lease, self.wait = name, lease, wait
+        self.name = name
+        self.lease = lease
+        self.wait = wait
         self.token = 0  # higher than that of any earlier holder
         self._cluster = cluster
         self._locks: Any = None  # set on entry
         self._owner = ""  # unique for each block
-        self._asked = self._until = self._patient_until = 0.0  # on the local clock
-        self._is_known = False  # whether `_until` is established
-        self._was_uncertain = False  # the answer to a `take`
+
+        # These three times are on the local steady clock.
+        self._asked_at = 0.0  # when the latest `take` was sent
+        self._held_until = 0.0
+        self._wait_deadline = 0.0
+
+        self._is_acquired = False  # we have the lock, with a lease fresh enough to begin the block
+        self._was_uncertain = False  # a `take` has failed in a way that left its outcome open
         self._ended = threading.Event()
         self._renewing: asyncio.Task[None] | None = None
 
     @property
     def is_held(self) -> bool:
         """Whether the lease is certain to be valid now."""
-        return steady_seconds() < self._until and not self._is_inherited
+        return steady_seconds() < self._held_until and not self._is_inherited
 
     @property
     def _is_inherited(self) -> bool:
@@ -106,11 +113,11 @@ class Lock:
             raise TypeError("this client is for coroutines: write `async with Lock(...)`")
         self._begin(getattr(self._cluster, "sync", self._cluster))
         try:
-            while not self._is_known:
+            while not self._is_acquired:
                 try:
-                    self._took(self._take())
-                except PASSING as error:
-                    time.sleep(self._pause(error))
+                    self._record_token(self._take())
+                except TRANSIENT_ERRORS as error:
+                    time.sleep(self._retry_delay(error))
         except BaseException as error:
             try:
                 if self._may_be_taken(error):
@@ -128,10 +135,11 @@ class Lock:
         """Renew the lease until `ended` is set. After an error, the next try comes sooner."""
         pause = self.lease / 3
         while not ended.wait(pause):
-            asked, pause = steady_seconds(), min(RETRY_SECONDS, self.lease / 3)
+            asked = steady_seconds()
+            pause = min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
                 if self._locks.renew(self.name, self._owner, self.lease) and not ended.is_set():
-                    self._until = asked + self.lease
+                    self._held_until = asked + self.lease
                 pause = self.lease / 3
 
     def __exit__(self, kind: Any, error: Any, trace: Any) -> None:
@@ -144,13 +152,13 @@ class Lock:
         finally:
             self._end()
         if not was_held and kind is None:
-            raise self._lost()
+            raise self._lost_error()
 
     def _withdraw(self) -> None:
         with suppress(RaftException):
             try:
                 self._locks.withdraw(self.name, self._owner)
-            except NO_WITHDRAW:
+            except WITHDRAW_REFUSALS:
                 self._locks.release(self.name, self._owner)
 
     # For coroutines
@@ -158,11 +166,11 @@ class Lock:
     async def __aenter__(self) -> Lock:
         self._begin(self._cluster)
         try:
-            while not self._is_known:
+            while not self._is_acquired:
                 try:
-                    self._took(await self._take())
-                except PASSING as error:
-                    await asyncio.sleep(self._pause(error))
+                    self._record_token(await self._take())
+                except TRANSIENT_ERRORS as error:
+                    await asyncio.sleep(self._retry_delay(error))
         except BaseException as error:
             try:
                 if self._may_be_taken(error):
@@ -177,10 +185,11 @@ class Lock:
         pause = self.lease / 3
         while True:
             await asyncio.sleep(pause)
-            asked, pause = steady_seconds(), min(RETRY_SECONDS, self.lease / 3)
+            asked = steady_seconds()
+            pause = min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
                 if await self._locks.renew(self.name, self._owner, self.lease):
-                    self._until = asked + self.lease
+                    self._held_until = asked + self.lease
                 pause = self.lease / 3
 
     async def __aexit__(self, kind: Any, error: Any, trace: Any) -> None:
@@ -194,7 +203,7 @@ class Lock:
         finally:
             self._end()
         if not was_held and kind is None:
-            raise self._lost()
+            raise self._lost_error()
 
     async def _release_in_loop(self, owner: str) -> None:
         with suppress(RaftException):  # the lease expires anyway
@@ -204,7 +213,7 @@ class Lock:
         with suppress(RaftException):
             try:
                 await self._locks.withdraw(self.name, owner)
-            except NO_WITHDRAW:
+            except WITHDRAW_REFUSALS:
                 await self._locks.release(self.name, owner)
 
     # For both
@@ -214,22 +223,24 @@ class Lock:
         locks = cluster[Locks]
         if self._is_inherited:
             self._in_use = threading.Lock()
-            self._until = 0.0
+            self._held_until = 0.0
             self._pid = os.getpid()
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError(f"lock {self.name!r} is in use: make a Lock for each block of code")
 
-        self._locks, self._owner, self.token = locks, uuid.uuid4().hex, 0
-        self._is_known = self._was_uncertain = False
-        self._patient_until = math.inf if self.wait is None else steady_seconds() + self.wait
+        self._locks = locks
+        self._owner = uuid.uuid4().hex
+        self.token = 0
+        self._is_acquired = self._was_uncertain = False
+        self._wait_deadline = math.inf if self.wait is None else steady_seconds() + self.wait
 
     def _take(self) -> Any:
         """Ask for the lock. Returns a token or None; under `async with`, an awaitable for that."""
-        self._asked = steady_seconds()
-        wait = None if self.wait is None else max(0, self._patient_until - self._asked)
+        self._asked_at = steady_seconds()
+        wait = None if self.wait is None else max(0, self._wait_deadline - self._asked_at)
         return self._locks.take(self.name, self._owner, self.lease, wait)
 
-    def _took(self, token: int | None) -> None:
+    def _record_token(self, token: int | None) -> None:
         """Record the answer to a `take`. Raises NotFree if that is None."""
         if token is None:
             raise NotFree(f"lock {self.name!r} was not free within {self.wait} s")
@@ -238,15 +249,16 @@ class Lock:
         # caller then takes the lock once more, which gives its holder a fresh lease at once. If
         # that returns the same token, we accept it however long it took, or a slow network would
         # keep us asking forever.
-        is_quick = steady_seconds() < self._asked + self.lease / 3
-        self._is_known, self.token = is_quick or token == self.token, token
-        self._until = self._asked + self.lease
+        is_quick = steady_seconds() < self._asked_at + self.lease / 3
+        self._is_acquired = is_quick or token == self.token
+        self.token = token
+        self._held_until = self._asked_at + self.lease
 
-    def _pause(self, error: RaftException) -> float:
+    def _retry_delay(self, error: RaftException) -> float:
         """Return the delay before the next `take`, or raise `error` if the wait is over."""
         if isinstance(error, Uncertain):
             self._was_uncertain = True
-        if steady_seconds() > self._patient_until:
+        if steady_seconds() > self._wait_deadline:
             raise error
         return RETRY_SECONDS
 
@@ -257,10 +269,11 @@ class Lock:
         return self._was_uncertain or not isinstance(error, NotFree)
 
     def _end(self) -> None:
-        self._owner, self._until = "", 0.0
+        self._owner = ""
+        self._held_until = 0.0
         self._in_use.release()
 
-    def _lost(self) -> LockLost:
+    def _lost_error(self) -> LockLost:
         if self._is_inherited:
             return LockLost(f"lock {self.name!r} belongs to the process that forked this one")
         return LockLost(f"lock {self.name!r} was not renewed within {self.lease} s")
