@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Cluster", "Differs", "Fails", "NotCompared", "commands", "fuzz"]
 
-_HOMES = {
+_MODULE_BY_NAME = {
     "Cluster": "_cluster", "Differs": "_report", "Fails": "_fuzzer", "NotCompared": "_cluster",
     "commands": "_fuzzer", "fuzz": "_fuzzer",
 }  # fmt: skip
@@ -62,10 +62,10 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> Any:
         """Load a public name from its module."""
-        if name not in _HOMES:
+        if name not in _MODULE_BY_NAME:
             raise AttributeError(f"module 'pyraft_fast.testing' has no attribute {name!r}")
         try:
-            return getattr(import_module(f"pyraft_fast.testing.{_HOMES[name]}"), name)
+            return getattr(import_module(f"pyraft_fast.testing.{_MODULE_BY_NAME[name]}"), name)
         except ModuleNotFoundError as error:
             if error.name != "hypothesis":
                 raise

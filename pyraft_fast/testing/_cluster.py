@@ -45,23 +45,23 @@ from pyraft_fast.machines._values.readback import ReadBack
 from pyraft_fast.machines._versions.release import classes_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._consensus import ENTRY_SECONDS, Group
-from pyraft_fast.testing._elsewhere import NotRun, elsewhere
+from pyraft_fast.testing._elsewhere import NotRun, shared_twin
 from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
 from pyraft_fast.testing._history import History
 from pyraft_fast.testing._importer import stop_script
 from pyraft_fast.testing._nodes import become, handlers_of, stand_in
 from pyraft_fast.testing._programs import NotFound, ProgramCode
-from pyraft_fast.testing._replay import play
+from pyraft_fast.testing._replay import replay_log
 from pyraft_fast.testing._replica import InProcessReplica
 from pyraft_fast.testing._replies import Reply, as_received, warn_if_unsendable
-from pyraft_fast.testing._report import Differs, text_of
+from pyraft_fast.testing._report import Differs, format_report
 from pyraft_fast.testing._timeline import BEGINNING, Timeline
 
 M = TypeVar("M", bound=Machine)
 
 # The timers of these classes repeat forever, so the timeline must not count them as pending work.
 POLLERS: Final = (ApplyStall, Expiry, Memory, NodeService, Readiness)
-UNSEEN: Final = (
+NOT_COMPARED_TEXT: Final = (
     "so its commands were not run in another process, which would reveal a dependence on the "
     "order of a set or on a variable"
 )
@@ -97,7 +97,7 @@ class Cluster:
 
         # The node objects that the test has got hold of, with their numbers. A restart builds new
         # nodes, and points these objects at them.
-        self._held: dict[RaftNode, int] = {}
+        self._exposed_nodes: dict[RaftNode, int] = {}
         self._restores: list[Callable[[], None]] = []  # each undoes one `replace`
 
         self._program.update(table_of(handlers or ()))
@@ -109,7 +109,7 @@ class Cluster:
 
     def _is_used(self, name: str) -> bool:
         """Whether a command of this name has been applied."""
-        return any(step.name == name for step in self._history.done)
+        return any(step.name == name for step in self._history.results)
 
     def _start(self, number: int, saved: Checkpoint) -> InProcessReplica:
         replica = InProcessReplica(
@@ -135,7 +135,7 @@ class Cluster:
         """The commands of a machine, which answer at once: `cluster[Orders].add("a", "pen", 3)`."""
         __tracebackhide__ = True
         self._program.add(kind)
-        return AtOnce(kind, self._call)  # type: ignore[return-value]
+        return BlockingCalls(kind, self._call)  # type: ignore[return-value]
 
     @property
     def later(self) -> Later:
@@ -179,7 +179,7 @@ class Cluster:
     @property
     def node(self) -> RaftNode:
         """The current leader, for code that needs a node."""
-        self._held[self.leader.node] = self.leader.number
+        self._exposed_nodes[self.leader.node] = self.leader.number
         return self.leader.node
 
     def replace(self, node: RaftNode) -> None:
@@ -193,7 +193,7 @@ class Cluster:
                 self._program.add(kind)
             self._program.update(handlers_of(node))
             self._restores.append(stand_in(node, self._replicas[0].node))
-            self._held[node] = 1
+            self._exposed_nodes[node] = 1
 
     # Faults and time
 
@@ -243,7 +243,8 @@ class Cluster:
         due_ms = self.leader.node.store.databases.next_deadline_ms()
         if due_ms is None or not self._group.has_majority:
             return math.inf
-        return self._timeline.seconds + max(due_ms + LATE_MS - self._timeline.epoch_ms(), 1) / 1000
+        left_ms = due_ms + LATE_MS - self._timeline.epoch_ms()
+        return self._timeline.seconds + max(left_ms, 1) / 1000
 
     def change_leader(self) -> None:
         """Make the next reachable node the leader."""
@@ -282,7 +283,8 @@ class Cluster:
         the others from the log alone.
         """
         with self._lock:
-            before, self._snapshot = self._snapshot, self._write_snapshot()
+            before = self._snapshot
+            self._snapshot = self._write_snapshot()
             self._restart([self._snapshot, before])
 
     def upgrade(self, *machines: type[Machine]) -> None:
@@ -302,15 +304,16 @@ class Cluster:
                 self._migrate()
             self.check()
 
-            names = {kind.machine_name: kind for kind in machines}
-            known = [names.pop(machine.machine_name, machine) for machine in self._program.machines]
+            added = {kind.machine_name: kind for kind in machines}
+            known = [added.pop(machine.machine_name, machine) for machine in self._program.machines]
 
             # The old entries cannot be compared under the new program, so the log and the history
             # begin anew from a snapshot.
-            base = self._write_snapshot()._replace(done=0)
+            base = self._write_snapshot()._replace(command_count=0)
             self._group.entries = RecordedEntries(base)
-            self._history, self._snapshot = History(), base
-            self._program = ProgramCode(self._is_used, {**self._program}, [*known, *names.values()])
+            self._history = History()
+            self._snapshot = base
+            self._program = ProgramCode(self._is_used, {**self._program}, [*known, *added.values()])
             self._restart([])
             self._migrate()
 
@@ -324,7 +327,7 @@ class Cluster:
         for place, old in enumerate(self._replicas):
             saved = snapshots[place] if place < len(snapshots) else self._group.entries.base
             old.successor = self._replicas[place] = self._start(old.number, saved)
-        for node, number in self._held.items():
+        for node, number in self._exposed_nodes.items():
             become(node, self._replica(number).node)
 
         self._group.elect(self._group.leader)
@@ -332,7 +335,7 @@ class Cluster:
 
     def _write_snapshot(self) -> Checkpoint:
         path = self.leader.node.checkpoint()
-        return Checkpoint(path, self.leader.saving.index, len(self._history.done))
+        return Checkpoint(path, self.leader.saving.index, len(self._history.results))
 
     @property
     def leader(self) -> InProcessReplica:
@@ -384,7 +387,7 @@ class Cluster:
             while not future.done():
                 if future.blocked_until() == math.inf and not self.is_test_thread():
                     return False
-                if self._timeline.thread:
+                if self._timeline.running_thread:
                     raise RaftException("a handler or callback must not wait for a command")
 
                 at = min(self._next_expiry, self._timeline.next_timer)
@@ -412,15 +415,16 @@ class Cluster:
 
     def _settle(self) -> None:
         """Run the loop, without polls, until it is idle. Raises RaftException if a node failed."""
-        if self._timeline.thread:  # we are inside the loop, which goes on when we return
+        if self._timeline.running_thread:  # we are inside the loop, which goes on when we return
             return
         self._timeline.run()
 
         # A node turns anything that a handler raises into an error reply. But Ctrl-C or
         # `pytest.fail` is meant for the test, so we raise it again here.
-        ended, self._history.ended = self._history.ended, None
-        if ended is not None:
-            raise ended
+        interruption = self._history.interruption
+        self._history.interruption = None
+        if interruption is not None:
+            raise interruption
         for replica in self._replicas:
             if replica.state.has_failed and replica.node.exit_status:
                 raise RaftException(f"node {replica.number} has failed: {replica.node.exit_reason}")
@@ -438,7 +442,7 @@ class Cluster:
         if self._history.differences:
             shapes = map(shape_of, self._program.machines)
             plain_bytes = {place for shape in shapes for place in shape.plain_bytes}
-            raise Differs(text_of(self._history, plain_bytes))
+            raise Differs(format_report(self._history, plain_bytes))
 
     def _replay(self) -> None:
         """Run the log from its beginning on a new node, here and in another process."""
@@ -446,25 +450,25 @@ class Cluster:
         # handlers: a replay stores the results of machines' writes without running them.
         twin = None
         if self._program:
-            with self._warning():
-                places = self._program.places()
-                twin = elsewhere()
-                twin.begin(places, self._group.entries)
+            with self._warn_if_not_compared():
+                locations = self._program.locations()
+                twin = shared_twin()
+                twin.begin(locations, self._group.entries)
 
-        play(self._program, self._group.entries, self._history, "on a new node")
+        replay_log(self._program, self._group.entries, self._history, "on a new node")
 
         if twin is not None:
-            with self._warning():
-                for number, done in enumerate(twin.done()):
-                    self._history.compare(number, "in another process", done)
+            with self._warn_if_not_compared():
+                for number, result in enumerate(twin.results()):
+                    self._history.compare(number, "in another process", result)
 
     @contextlib.contextmanager
-    def _warning(self) -> Iterator[None]:
+    def _warn_if_not_compared(self) -> Iterator[None]:
         """Turn a failure to compare into a warning."""
         try:
             yield
         except (NotFound, NotRun) as error:
-            warnings.warn(NotCompared(f"{error}: {UNSEEN}"), stacklevel=5)
+            warnings.warn(NotCompared(f"{error}: {NOT_COMPARED_TEXT}"), stacklevel=5)
 
     def __enter__(self) -> Cluster:
         return self
@@ -485,7 +489,7 @@ class Cluster:
                 replica.waits.end_all(ClusterDown("the test cluster was closed"))
             while self._restores:
                 self._restores.pop()()
-            self._held.clear()
+            self._exposed_nodes.clear()
         if self._folder is not None:
             self._folder.cleanup()
 
@@ -499,7 +503,7 @@ def answer_of(answer: Any) -> Any:
         raise error.with_traceback(program_frames(error.__traceback__)) from error.__cause__
 
 
-class AtOnce(Proxy):
+class BlockingCalls(Proxy):
     """A machine's commands as calls that return their result directly."""
 
     _calls: Calls
@@ -514,7 +518,8 @@ class AtOnce(Proxy):
             __tracebackhide__ = True
             return answer_of(call(*args, **kwargs))
 
-        run.__name__, run.__doc__ = name, call.__doc__
+        run.__name__ = name
+        run.__doc__ = call.__doc__
         run.__qualname__ = f"{self._kind.__qualname__}.{name}"  # as pytest shows it
         return run
 

@@ -31,7 +31,7 @@ PORT: Final = 5010
 ENTRY_SECONDS: Final = 0.001  # each entry advances the clock by this much
 
 # The prefixes of messages about which node is fit to lead. Only Raft reads those, so we drop them.
-ABOUT_LEADING: Final = (PREFIX, CANDIDACY_PREFIX, KEEP_LEAD)
+LEADERSHIP_PREFIXES: Final = (PREFIX, CANDIDACY_PREFIX, KEEP_LEAD)
 
 
 def addr_of(number: int) -> str:
@@ -53,7 +53,9 @@ class Group:
         self.members: dict[int, InMemoryConsensus] = {}
         self.cut: set[int] = set()
         self._seeds = Random(0)
-        self.leader, self.term, self.starts = 1, 0, 1
+        self.leader = 1
+        self.term = 0
+        self.starts = 1  # how often the nodes have been started
 
         # The first entry lists the members. Unlike `append`, we leave the clock alone. The nodes
         # then see a cluster that is being founded right now, and enable all features of this
@@ -90,7 +92,8 @@ class Group:
 
         The leader comes first, so that a command's first run is the one whose result the test sees.
         """
-        for number in sorted(self.members.keys() - self.cut, key=self.leader.__ne__):
+        reachable = self.members.keys() - self.cut
+        for number in sorted(reachable, key=lambda number: number != self.leader):
             self.members[number].catch_up()
 
     def elect(self, number: int = 0) -> None:
@@ -107,9 +110,12 @@ class Group:
 
     def set_cut(self, cut: set[int]) -> None:
         """Disconnect exactly these nodes. A majority that has no leader begins a new term."""
-        had_majority, self.cut = self.has_majority, cut
-        if self.has_majority and (self.leader in cut or not had_majority):
-            self.elect(0 if self.leader in cut else self.leader)
+        had_majority = self.has_majority
+        self.cut = cut
+        if self.has_majority and self.leader in cut:
+            self.elect()
+        elif self.has_majority and not had_majority:
+            self.elect(self.leader)
         else:
             self.report_roles()
             self.deliver()
@@ -138,7 +144,9 @@ class InMemoryConsensus:
     def __init__(
         self, group: Group, number: int, saved: Checkpoint, loop: object, events: ConsensusEvents
     ) -> None:
-        self._group, self._number, self.events = group, number, events
+        self._group = group
+        self._number = number
+        self.events = events
         self._ring: list[bytes] = []  # records that the node has yet to take
 
         # The index of the last entry put into the ring; None until the node has loaded its
@@ -166,7 +174,8 @@ class InMemoryConsensus:
 
     def read(self, context: int, by_lease: bool) -> None:
         """Tell the node which index a linearizable read must wait for: the end of the log."""
-        index, now_ms = self._group.entries.last, self._group.timeline.epoch_ms()
+        index = self._group.entries.last
+        now_ms = self._group.timeline.epoch_ms()
         self._publish([_entry.seal(_entry.KIND_READ, index, 0, now_ms, 0, 0, context, 0, b"")])
 
     def applied(self, index: int) -> None:
@@ -186,7 +195,8 @@ class InMemoryConsensus:
         self.post(self.events.records)
 
     def take(self, bytes_max: int) -> list[bytes]:
-        records, self._ring = self._ring, []
+        records = self._ring
+        self._ring = []
         return records
 
     def sleep(self) -> bool:
@@ -199,7 +209,7 @@ class InMemoryConsensus:
         Nodes agree on new handlers through these messages. They reach cut nodes too, so that a test
         can add a handler while some are cut.
         """
-        if note.startswith(ABOUT_LEADING):
+        if note.startswith(LEADERSHIP_PREFIXES):
             return
         for number, member in self._group.members.items():
             if number != self._number and nid in ("", str(number)):
@@ -227,7 +237,8 @@ class InMemoryConsensus:
         return True
 
     def _status(self) -> dict[str, Any]:
-        group, now_ms = self._group, self._group.next_time_ms()
+        group = self._group
+        now_ms = self._group.next_time_ms()
         role = group.role_of(self._number)
         return {
             "role": role.role,
@@ -246,8 +257,8 @@ class InMemoryConsensus:
             "clock_is_sure": True,
         }
 
-    def _decline(self, *_: object) -> Any:
+    def _do_nothing(self, *_: object) -> Any:
         """Do nothing, for the methods about read leases, shared memory, files and the process."""
 
-    add = is_behind = lease = snapshot_taken = fetch = clock = set_has_waiters = _decline
-    release = shutdown = kill = close = _decline
+    add = is_behind = lease = snapshot_taken = fetch = clock = set_has_waiters = _do_nothing
+    release = shutdown = kill = close = _do_nothing

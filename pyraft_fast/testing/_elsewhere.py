@@ -26,7 +26,7 @@ from pyraft_fast._tools.replay.differences import Held
 from pyraft_fast.errors import RaftException
 from pyraft_fast.testing._entries import RecordedEntries
 from pyraft_fast.testing._history import CommandResult
-from pyraft_fast.testing._programs import Places
+from pyraft_fast.testing._programs import ProgramLocations
 from pyraft_fast.testing._twin import END, FAILED, blocks, parts_of
 
 ANSWER_SECONDS: Final = 60.0  # for the next part of an answer
@@ -42,13 +42,15 @@ class TwinProcess:
 
     def __init__(self) -> None:
         self.pid = os.getpid()  # a forked process needs its own twin
-        theirs, mine = os.pipe()
-        back, answers = os.pipe()
-        self._line, self._answers = Connection(mine, readable=False), Connection(back)
+        request_reader, request_writer = os.pipe()
+        answer_reader, answer_writer = os.pipe()
+        self._requests = Connection(request_writer, readable=False)
+        self._answers = Connection(answer_reader)
+        child_fds = (request_reader, answer_writer)
 
         hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "pyraft_fast.testing._twin", str(theirs), str(answers)],
+            [sys.executable, "-m", "pyraft_fast.testing._twin", *map(str, child_fds)],
             env={
                 **os.environ,
                 "PYTHONHASHSEED": hash_seed,
@@ -59,24 +61,24 @@ class TwinProcess:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            pass_fds=(theirs, answers),
+            pass_fds=child_fds,
         )
-        os.close(theirs)
-        os.close(answers)
+        for fd in child_fds:
+            os.close(fd)
 
-    def begin(self, places: Places, entries: RecordedEntries) -> None:
+    def begin(self, locations: ProgramLocations, entries: RecordedEntries) -> None:
         """Send the twin a log to replay, and where to import the program from. Raises NotRun.
 
-        The caller must read all of `done` before it sends another log.
+        The caller must read all of `results` before it sends another log.
         """
         try:
-            self._line.send_bytes(packb([sys.path, *places, entries.base]))
+            self._requests.send_bytes(packb([sys.path, *locations, entries.base]))
             for block in blocks(entries.records):
-                self._line.send_bytes(block)
+                self._requests.send_bytes(block)
         except OSError:
             raise self._ended() from None
 
-    def done(self) -> Iterator[CommandResult]:
+    def results(self) -> Iterator[CommandResult]:
         """Yield the result of each command in the twin, in log order. Raises NotRun."""
         for part in parts_of(iter(self._receive, END)):
             name, answer, held, added = unpackb(part)  # tuples in keys arrive as lists
@@ -102,7 +104,7 @@ class TwinProcess:
 
     def close(self) -> None:
         """Stop the twin."""
-        self._line.close()
+        self._requests.close()
         self._answers.close()
         with contextlib.suppress(OSError):
             self._process.kill()
@@ -111,7 +113,7 @@ class TwinProcess:
     @property
     def is_closed(self) -> bool:
         """Whether it has ended."""
-        return self._line.closed
+        return self._requests.closed
 
 
 def other_zone() -> str:
@@ -124,7 +126,7 @@ def other_zone() -> str:
 _running: list[TwinProcess] = []  # at most one
 
 
-def elsewhere() -> TwinProcess:
+def shared_twin() -> TwinProcess:
     """Return the twin, starting it if necessary. Raises NotRun inside a twin."""
     if IN_TWIN in os.environ:  # or each twin would import the program and start another
         raise NotRun("the twin process does not start a twin of its own")

@@ -20,7 +20,7 @@ class Checkpoint(NamedTuple):
 
     path: str = ""  # the snapshot's file
     last: int = 0  # the index of the last entry that it includes
-    done: int = 0  # how many commands of the `History` it includes; an entry may hold several
+    command_count: int = 0  # how many commands of the `History` it includes
 
 
 class RecordedEntries:

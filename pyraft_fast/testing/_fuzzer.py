@@ -24,14 +24,14 @@ from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
 from pyraft_fast.machines._values.answer import Answer
 from pyraft_fast.testing._cluster import Cluster
-from pyraft_fast.testing._steps import ClusterEvent, CommandStep, Step, test_of
-from pyraft_fast.testing._values import Own, Strategy, values_of
+from pyraft_fast.testing._steps import ClusterEvent, CommandStep, Step, source_of_test
+from pyraft_fast.testing._values import Overrides, Strategy, values_of
 
 EXAMPLES: Final = 100
 STEPS_MAX: Final = 30
-WRITES_FOR_ONE: Final = 3  # weight of each write, relative to a read or an event
+WRITE_WEIGHT: Final = 3  # weight of each write, relative to a read or an event
 PARTS: Final = 3  # lists that are joined into one sequence
-MORE_MAX: Final = 3  # values for `*args`
+VARARGS_MAX: Final = 3  # values for `*args`
 EVENTS: Final = (
     ClusterEvent("change_leader"),
     ClusterEvent("restart"),
@@ -40,7 +40,7 @@ EVENTS: Final = (
 )
 
 # By default, these count as a command's way to refuse bad arguments, and not as bugs.
-ANSWERS: Final = (LookupError, ValueError)
+EXPECTED_ERRORS: Final = (LookupError, ValueError)
 
 
 class Fails(AssertionError):
@@ -48,44 +48,48 @@ class Fails(AssertionError):
 
 
 def commands(
-    *machines: type[Machine], values: Own | None = None, steps_max: int = STEPS_MAX
+    *machines: type[Machine], values: Overrides | None = None, steps_max: int = STEPS_MAX
 ) -> st.SearchStrategy[list[Step]]:
     """A strategy for lists of commands and cluster events. Each step has `run(cluster)`.
 
     Arguments are generated from the annotations. `values` overrides the strategy for a parameter
     name, a field name or a type: `{"amount": st.integers(1, 5)}`.
     """
-    own = values or {}
-    methods = [(kind, *method) for kind in machines for method in shape_of(kind).methods.items()]
-    writes = [_calls(*method, own) for method in methods if method[2].is_write]
-    reads = [_calls(*method, own) for method in methods if not method[2].is_write]
-    steps = st.one_of(*writes * WRITES_FOR_ONE, *reads, st.sampled_from(EVENTS))
+    overrides = values or {}
+    writes: list[Strategy] = []
+    reads: list[Strategy] = []
+    for machine in machines:
+        for name, method in shape_of(machine).methods.items():
+            strategies = writes if method.is_write else reads
+            strategies.append(_calls(machine, name, method, overrides))
+    steps = st.one_of(*writes * WRITE_WEIGHT, *reads, st.sampled_from(EVENTS))
 
     # hypothesis makes lists of about five elements, too few for many bugs, so we join several.
     parts = [st.lists(steps, max_size=steps_max // PARTS) for _ in range(PARTS)]
     return st.tuples(*parts).map(lambda some: [*chain(*some)])
 
 
-def _calls(kind: type[Machine], name: str, method: Method, own: Own) -> Strategy:
+def _calls(kind: type[Machine], name: str, method: Method, overrides: Overrides) -> Strategy:
     """Calls of one command, with any number of its optional arguments."""
-    known = [_arguments(method, parameter, own) for parameter in method.parameters]
+    known = [_arguments(method, parameter, overrides) for parameter in method.parameters]
     args: Strategy = st.one_of(
         *(st.tuples(*known[:count]) for count in range(method.least, len(known) + 1))
     )
     if method.more is not None:  # it has `*args`, which can only follow all other arguments
-        more = st.lists(_arguments(method, method.more, own), max_size=MORE_MAX).map(tuple)
+        more = st.lists(_arguments(method, method.more, overrides), max_size=VARARGS_MAX).map(tuple)
         args = st.one_of(args, st.tuples(st.tuples(*known), more).map(lambda both: sum(both, ())))
     return args.map(lambda args: CommandStep(kind, name, args))
 
 
-def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
+def _arguments(method: Method, parameter: Parameter, overrides: Overrides) -> Strategy:
     """Return a strategy for one parameter, without values that a node would refuse outright."""
     # `form.kind` is the parameter's type, and `intake` runs its constraints and validators.
-    form, intake = parameter.form, parameter.intake
-    if parameter.name in own:
-        return own[parameter.name]
+    form = parameter.form
+    intake = parameter.intake
+    if parameter.name in overrides:
+        return overrides[parameter.name]
     if intake is None or not intake.has_checks:
-        return values_of(form.kind, own)
+        return values_of(form.kind, overrides)
 
     def is_accepted(value: Any) -> bool:
         try:
@@ -97,14 +101,14 @@ def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
     # Filtering alone would rarely hit a narrow range, so pass on the bounds in `Annotated` too.
     annotation = method.signature.parameters[parameter.name].annotation
     is_annotated = get_origin(annotation) is Annotated
-    return values_of(annotation if is_annotated else form.kind, own).filter(is_accepted)
+    return values_of(annotation if is_annotated else form.kind, overrides).filter(is_accepted)
 
 
 def fuzz(
     *machines: type[Machine],
     invariant: Callable[[Cluster], object] | None = None,
-    values: Own | None = None,
-    raises: tuple[type[BaseException], ...] = ANSWERS,
+    values: Overrides | None = None,
+    raises: tuple[type[BaseException], ...] = EXPECTED_ERRORS,
     examples: int = EXAMPLES,
     steps_max: int = STEPS_MAX,
     random_seed: int | None = None,
@@ -124,20 +128,9 @@ def fuzz(
 
     def try_steps(steps: list[Step]) -> None:
         done: list[Step] = []
-        waiting: list[Answer[Any]] = []
         try:
             with Cluster(*machines) as cluster:
-                for step in steps:
-                    done.append(step)
-                    answer = _try(partial(step.run, cluster), raises)
-                    if isinstance(answer, Answer) and isinstance(step, CommandStep):
-                        waiting.append(answer)
-                        done[-1] = step._replace(is_waiting=True)
-                    for future in [future for future in waiting if future.done()]:
-                        waiting.remove(future)
-                        _try(future.get, raises)
-                    if invariant is not None and invariant(cluster) is False:
-                        raise AssertionError("the invariant does not hold")
+                _run_sequence(cluster, steps, done, invariant, raises)
         except Exception as error:
             failed.append((done, error))
             raise
@@ -161,15 +154,41 @@ def fuzz(
         if not failed:  # generating has failed, and not a sequence
             raise
         steps, error = failed[-1]  # hypothesis ends with the shortest
-        raise Fails(f"{reason_of(error)}\n\n{test_of(steps)}") from cause_of(error)
+        raise Fails(f"{reason_of(error)}\n\n{source_of_test(steps)}") from cause_of(error)
 
 
-def _warn_of_commands_without_arguments(machine: type[Machine], own: Own) -> None:
+def _run_sequence(
+    cluster: Cluster,
+    steps: list[Step],
+    done: list[Step],
+    invariant: Callable[[Cluster], object] | None,
+    raises: tuple[type[BaseException], ...],
+) -> None:
+    """Run steps, and raise the first failure. Each is added to `done` first, for the report."""
+    waiting: list[Answer[Any]] = []
+    for step in steps:
+        done.append(step)
+        answer = _try(partial(step.run, cluster), raises)
+
+        # A command that blocks is left waiting. A later step may wake it, and it may fail then.
+        if isinstance(answer, Answer) and isinstance(step, CommandStep):
+            waiting.append(answer)
+            done[-1] = step._replace(is_waiting=True)
+        woken = [future for future in waiting if future.done()]
+        for future in woken:
+            waiting.remove(future)
+            _try(future.get, raises)
+
+        if invariant is not None and invariant(cluster) is False:
+            raise AssertionError("the invariant does not hold")
+
+
+def _warn_of_commands_without_arguments(machine: type[Machine], overrides: Overrides) -> None:
     """Warn of commands whose checks refuse all generated arguments: they would pass untested."""
     options = settings(derandomize=True, database=None, phases=(Phase.generate,))
     for name, method in shape_of(machine).methods.items():
         try:
-            find(_calls(machine, name, method, own), lambda call: True, settings=options)
+            find(_calls(machine, name, method, overrides), lambda call: True, settings=options)
         except (NoSuchExample, Unsatisfiable):
             warnings.warn(
                 f"fuzz found no valid arguments for {machine.__name__}.{name}, so it does not try "

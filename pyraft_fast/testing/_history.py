@@ -17,7 +17,6 @@ from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, unpinned
-from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._commands.state.full_checks import FULL_CHECK
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Handler, Words
@@ -54,28 +53,28 @@ class History:
     """The commands of one cluster and their effects."""
 
     def __init__(self) -> None:
-        self.done: list[CommandResult] = []  # the first run of each command
+        self.results: list[CommandResult] = []  # the first run of each command
         self.words: list[Any] = []  # the arguments of each command
         self.differences: list[Difference] = []
-        self.ended: BaseException | None = None  # such as Ctrl-C; the cluster raises it again
+        self.interruption: BaseException | None = None  # such as Ctrl-C, for the cluster to raise
 
-    def take(self, number: int, where: str, words: Any, done: CommandResult) -> None:
+    def record(self, number: int, where: str, words: Any, result: CommandResult) -> None:
         """Record the first run of a command, or compare a later one."""
-        if number == len(self.done):
-            self.done.append(done)
+        if number == len(self.results):
+            self.results.append(result)
             self.words.append(words)
         else:
-            self.compare(number, where, done)
+            self.compare(number, where, result)
 
-    def compare(self, number: int, where: str, done: CommandResult) -> None:
+    def compare(self, number: int, where: str, result: CommandResult) -> None:
         """Compare a run of a command with its first run."""
-        if self.done[number] != done:
-            self.differences.append(Difference(number, where, self.done[number], done))
+        if self.results[number] != result:
+            self.differences.append(Difference(number, where, self.results[number], result))
 
     def failure(self, name: str, error: BaseException) -> HandlerError:
         """Wrap a handler's exception for its caller, and remember one that should end the test."""
         if not isinstance(error, (Exception, SystemExit)):
-            self.ended = error
+            self.interruption = error
         return failure_of_handler(name, error)
 
     def wrap_read(self, loop: object, function: Handler) -> Handler:
@@ -114,18 +113,20 @@ class Recorder:
         if command.is_built_in and command.spec.applied is not None:
             return command.perform
 
-        touching = KeyRecorder(self._store, command.target)
+        key_recorder = KeyRecorder(self._store, command.target)
 
         def run(node: Any, words: list[Any]) -> Any:
-            touching.begin()
-            if self.number < len(self._history.done):  # this is not the command's first run
+            key_recorder.begin()
+            if self.number < len(self._history.results):  # this is not the command's first run
                 with skipping_breakpoints():
                     answer = self._run(command, node, words)
             else:
                 answer = self._run(command, node, words)
 
-            done = CommandResult(command.name, packed(answer), *self._inspect(touching))
-            self._history.take(self.number, self._where, [unpinned(words[0]), *words[1:]], done)
+            result = CommandResult(
+                command.name, comparable_answer(answer), *self._inspect(key_recorder)
+            )
+            self._history.record(self.number, self._where, [unpinned(words[0]), *words[1:]], result)
             self.number += 1
             return answer
 
@@ -140,15 +141,15 @@ class Recorder:
         except BaseException as error:
             return self._history.failure(command.name, error)
 
-    def _inspect(self, touching: KeyRecorder) -> tuple[dict[Any, Held], list[Any]]:
+    def _inspect(self, key_recorder: KeyRecorder) -> tuple[dict[Any, Held], list[Any]]:
         """Return the last two fields of the `CommandResult` for the command that has just run."""
-        keys = touching.keys()
+        keys = key_recorder.keys()
         if keys is None:
             return {EVERYTHING: (b"", None)}, []
         store = self._store
         changed = set(keys[0])
         held = {key: held_by(store, key) for key in keys[0]}
-        return held, [key for store in touching.stores for key in last_keys(store, changed)]
+        return held, [key for store in key_recorder.stores for key in last_keys(store, changed)]
 
 
 def last_keys(store: Store, changed: set[Any]) -> list[Any]:
@@ -167,7 +168,7 @@ def last_keys(store: Store, changed: set[Any]) -> list[Any]:
     return found[::-1]
 
 
-def packed(answer: Any) -> bytes:
+def comparable_answer(answer: Any) -> bytes:
     """Encode an answer for comparison, without the details that may rightly differ."""
     if isinstance(answer, Wait):
         answer = "(nothing yet)"
@@ -177,5 +178,7 @@ def packed(answer: Any) -> bytes:
     # An object that cannot be encoded is packed as its repr, with the code TEXT. Remove any memory
     # addresses from that, but not from real strings.
     found = pack_value(answer)
-    code, shown = unpackb(found) if b" at 0x" in found else (PLAIN, "")
+    if b" at 0x" not in found:
+        return found
+    code, shown = unpackb(found)
     return packb([TEXT, ADDRESS.sub("", shown)]) if code == TEXT else found

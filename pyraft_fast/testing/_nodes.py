@@ -27,7 +27,9 @@ from pyraft_fast.node import RaftNode
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
 NodeT = TypeVar("NodeT", bound="SimulatedNode")
-KEPT: Final = ("_machine_calls", "args", "logger")  # a replaced node keeps these attributes
+
+# A program's node keeps these while it stands for a simulated one.
+KEPT_ATTRIBUTES: Final = ("_machine_calls", "args", "logger")
 
 
 class SimulatedNode(RaftNode):
@@ -133,12 +135,15 @@ def handlers_of(node: RaftNode) -> dict[str, Any]:
 
 def become(node: RaftNode, other: RaftNode) -> None:
     """Give `node` the attributes of `other`, so that both objects drive the same replica."""
-    vars(node).update((name, value) for name, value in vars(other).items() if name not in KEPT)
+    vars(node).update(
+        (name, value) for name, value in vars(other).items() if name not in KEPT_ATTRIBUTES
+    )
 
 
 def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
     """Turn a program's node into a simulated one. Returns a function that turns it back."""
-    kind, before = type(real), dict(vars(real))
+    kind = type(real)
+    before = dict(vars(real))
     if isinstance(real, SimulatedNode) or real.engine.running:
         raise ConfigError(
             f"node {real.nid} is running or already replaced: start it in the server's lifespan "

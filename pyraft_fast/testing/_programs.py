@@ -38,14 +38,14 @@ class Location(NamedTuple):
 
 
 # The machines, and the handlers: each with its name, and its entry with a location for a function.
-Places: TypeAlias = "tuple[list[Location], list[tuple[str, Location, str, int, int]]]"
+ProgramLocations: TypeAlias = "tuple[list[Location], list[tuple[str, Location, str, int, int]]]"
 
 
 class NotFound(RaftException):
     """Part of the program cannot be imported by another process."""
 
 
-def place_of(value: Any) -> Location:
+def location_of(value: Any) -> Location:
     """Where another process finds a class or function. Raises NotFound."""
     module = sys.modules.get(str(getattr(value, "__module__", "")))
     name = str(getattr(value, "__qualname__", ""))
@@ -107,11 +107,11 @@ class ProgramCode(MutableMapping[str, Any]):
         for kind in machines:
             self.add(kind)
 
-    def places(self) -> Places:
+    def locations(self) -> ProgramLocations:
         """Where another process can import everything from. Raises NotFound."""
-        machines = [place_of(kind) for kind in self.machines]
+        machines = [location_of(kind) for kind in self.machines]
         handlers = [
-            (name, place_of(declared(function).adapts or function), flags, least, most)
+            (name, location_of(declared(function).adapts or function), flags, least, most)
             for name, (function, flags, least, most) in self._commands()
         ]
         return machines, handlers
@@ -121,8 +121,8 @@ class ProgramCode(MutableMapping[str, Any]):
         return ((name, entry) for name, entry in self._entries.items() if name not in CALLBACKS)
 
     @classmethod
-    def found(cls, machines: Any, handlers: Any) -> ProgramCode:
-        """Rebuild the program in another process, from the result of `places`."""
+    def from_locations(cls, machines: Any, handlers: Any) -> ProgramCode:
+        """Rebuild the program in another process, from the result of `locations`."""
         program = cls()
         for module, file, name in machines:
             program.add(load(module, file, name))

@@ -19,7 +19,9 @@ from pyraft_fast.testing._timeline import Timeline
 NUMBER = 99  # a node id that no member has
 
 
-def play(program: ProgramCode, entries: RecordedEntries, history: History, where: str) -> None:
+def replay_log(
+    program: ProgramCode, entries: RecordedEntries, history: History, where: str
+) -> None:
     """Apply all entries, and report each command's effect to the history.
 
     `where` names this replay in the report of differences, as in "on a new node".
@@ -28,7 +30,7 @@ def play(program: ProgramCode, entries: RecordedEntries, history: History, where
     # entries ourselves, and mark this thread as the loop's, where handlers expect to run.
     owner: Any = None
     group = Group(Timeline(), 1)
-    group.timeline.thread = threading.get_ident()
+    group.timeline.running_thread = threading.get_ident()
     fresh = InProcessReplica(NUMBER, program, owner, group, history, where, entries.base)
     fresh.shard.versions.refresh()
 

@@ -39,11 +39,11 @@ from pyraft_fast.testing._entries import Checkpoint
 from pyraft_fast.testing._history import History, Recorder
 from pyraft_fast.testing._nodes import SimulatedNode
 from pyraft_fast.testing._programs import BuiltIn, ProgramCode
-from pyraft_fast.testing._replies import NextChange, Reply, Time
+from pyraft_fast.testing._replies import NextChange, Reply, SimulatedTime
 from pyraft_fast.worker.worker import MergedWorker
 
 
-class ReplicaOwner(Time, Protocol):
+class ReplicaOwner(SimulatedTime, Protocol):
     """The part of a cluster that a replica uses."""
 
     def is_test_thread(self) -> bool:
@@ -63,14 +63,16 @@ class SimulatedEngine(Engine):
 
     def __init__(self, replica: InProcessReplica, program: ProgramCode) -> None:
         super().__init__(replica.node, replica.settings)
-        self.program, self.owner, self.group = program, replica.owner, replica.group
+        self.program = program
+        self.owner = replica.owner
+        self.group = replica.group
         self._replica = self._service = replica
         self._loop = replica.loop
         self._ended.clear()
 
     def in_loop(self) -> bool:
         """Whether the calling thread is the one that is running the timeline."""
-        return self.group.timeline.thread == threading.get_ident()
+        return self.group.timeline.running_thread == threading.get_ident()
 
     @property
     def is_handling(self) -> bool:
@@ -158,7 +160,8 @@ class InlineSnapshotWriter(SnapshotWriter):
 
     def start(self, meta: Meta, items: Callable[[], Any]) -> None:
         """Write the snapshot to the cluster's temporary folder, and report how that went."""
-        self._meta, self._path = meta, self._owner.snapshot_path(meta.index)
+        self._meta = meta
+        self._path = self._owner.snapshot_path(meta.index)
         try:
             write_snapshot(self._path, meta, items(), self._disk)
         except RaftException as error:
@@ -182,7 +185,9 @@ class InProcessReplica(NodeService):
         where: str,
         saved: Checkpoint,
     ) -> None:
-        self.number, self.owner, self.group = number, owner, group
+        self.number = number
+        self.owner = owner
+        self.group = group
         loop: Any = group.timeline
 
         # The null device as a folder ensures that the node reads and creates no files. Real nodes
@@ -211,7 +216,10 @@ class InProcessReplica(NodeService):
         super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
 
         # Report every command's effect, and every exception, to the history.
-        shard, recorder = self.shard, Recorder(node.store, history, where, saved.done, loop)
+        shard, recorder = (
+            self.shard,
+            Recorder(node.store, history, where, saved.command_count, loop),
+        )
         shard.applier.incarnation = number
         shard.applier.trace_with(Tracer(node.store, recorder))
         shard.stage.failure = history.failure

@@ -59,7 +59,8 @@ def _has_true_field(answer: object) -> bool:
 
     True in a list does not count: a transaction's answer has one for each OK, as intended.
     """
-    unseen, seen = [answer], set()
+    unseen = [answer]
+    seen = set()
     while unseen:
         value = unseen.pop()
         if id(value) in seen:
@@ -74,7 +75,7 @@ def _has_true_field(answer: object) -> bool:
     return False
 
 
-class Time(Protocol):
+class SimulatedTime(Protocol):
     """The part of a cluster that a reply uses."""
 
     def wait_for(self, future: Reply, seconds: float | None) -> bool:
@@ -92,12 +93,14 @@ class Reply(PendingRead):
 
     __slots__ = ("_time",)
 
-    def __init__(self, time: Time, words: Sequence[Any], target: int = 0) -> None:
+    def __init__(self, time: SimulatedTime, words: Sequence[Any], target: int = 0) -> None:
         super().__init__("")
-        self.cmd, self.worker_offset, self._time = words, target, time
+        self.cmd = words
+        self.worker_offset = target
+        self._time = time
 
     @classmethod
-    def following(cls, time: Time, source: Future) -> Reply:
+    def following(cls, time: SimulatedTime, source: Future) -> Reply:
         """A reply that gets the answer of another future."""
         reply = cls(time, source.cmd, source.worker_offset)
         reply.follow(source, lambda value: value)

@@ -34,7 +34,7 @@ class Differs(AssertionError):
     """Nodes that applied the same log have different data, or gave different replies."""
 
 
-def text_of(history: History, plain_bytes: PlainBytes) -> str:
+def format_report(history: History, plain_bytes: PlainBytes) -> str:
     """Return the report. It shows only the first difference for each command name.
 
     `plain_bytes` names the machines' fields of type bytes. All others are stored as msgpack, and
@@ -58,7 +58,9 @@ def text_of(history: History, plain_bytes: PlainBytes) -> str:
 
 def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
     """Yield a phrase for each way in which two runs differ. It follows the command's name."""
-    before, after, where = one.before, one.after, one.where
+    before = one.before
+    after = one.after
+    where = one.where
     if before.name != after.name:
         yield f"was {after.name} {where}"
     for key in {**before.held, **after.held}:
@@ -68,7 +70,8 @@ def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
         yield f"added in a different order {where}: {new} instead of {old}"
     if before.answer != after.answer:
         at, old, new = difference(before.answer, after.answer)  # `at` is a path within them
-        yield f"answered{at and f' at {at}'} {new} {where} instead of {old}"
+        place = f" at {at}" if at else ""
+        yield f"answered{place} {new} {where} instead of {old}"
 
 
 def _key_parts(key: Any, one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:

@@ -53,7 +53,9 @@ class CommandStep(NamedTuple):
     def _arguments(self) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """`args`, split into the positional and the keyword-only ones."""
         method = shape_of(self.machine).methods[self.name]
-        count = len(method.parameters) - len(method.keywords) if method.keywords else len(self.args)
+        if not method.keywords:
+            return self.args, {}
+        count = len(method.parameters) - len(method.keywords)
         return self.args[:count], dict(zip(method.keywords, self.args[count:], strict=False))
 
 
@@ -98,7 +100,7 @@ def code_of(value: Any) -> str:
     if kind is set and value:
         return "{" + parts + "}"
     if kind is tuple:
-        return f"({parts}{',' * (len(value) == 1)})"
+        return f"({parts},)" if len(value) == 1 else f"({parts})"
     return repr(value)
 
 
@@ -120,6 +122,6 @@ def keywords_of(cls: Any) -> dict[str, str]:
     return {name: aliases.get(name, name) for name in names}
 
 
-def test_of(steps: Iterable[Step]) -> str:
+def source_of_test(steps: Iterable[Step]) -> str:
     """The source of a test that repeats these steps."""
     return "\n".join(["def test_again(cluster):", *(f"    {step!r}" for step in steps)])

@@ -47,7 +47,7 @@ class Timeline:
     """
 
     def __init__(self, pollers: tuple[type, ...] = ()) -> None:
-        self.thread = 0  # the id of the thread that is inside `run`, or 0
+        self.running_thread = 0  # the id of the thread that is inside `run`, or 0
         self._pollers = pollers
         self._polls: list[tuple[float, int, TimelineHandle]] = []
         self.seconds = 0.0  # since the beginning
@@ -104,7 +104,9 @@ class Timeline:
 
     def run(self) -> None:
         """Run all callbacks that are due, including those that they schedule."""
-        ready, timers, self.thread = self._ready, self._timers, threading.get_ident()
+        ready = self._ready
+        timers = self._timers
+        self.running_thread = threading.get_ident()
         try:
             while True:
                 while timers and timers[0][0] <= self.seconds:
@@ -115,4 +117,4 @@ class Timeline:
                 if not handle.is_cancelled:
                     handle.function(*handle.args)
         finally:
-            self.thread = 0
+            self.running_thread = 0

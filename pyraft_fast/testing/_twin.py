@@ -38,7 +38,7 @@ class OtherEnvironment(type(os.environ)):  # type: ignore[misc]
             known = super().__getitem__(name)
         except KeyError:
             known = ""
-        return VALUES[known == VALUES[0]]
+        return VALUES[1] if known == VALUES[0] else VALUES[0]
 
     def __contains__(self, name: object) -> bool:
         return isinstance(name, str)
@@ -53,7 +53,8 @@ def blocks(parts: Iterable[bytes]) -> Iterator[bytes]:
         size += len(part)
         if size >= BLOCK_BYTES:
             yield packb(block)
-            block, size = [], 0
+            block = []
+            size = 0
     yield packb(block)
     yield END
 
@@ -65,7 +66,8 @@ def parts_of(received: Iterable[bytes]) -> Iterator[bytes]:
 
 def shift_clock() -> None:
     """Shift the wall clock. This must run before any `from time import time`."""
-    now, now_ns = time.time, time.time_ns
+    now = time.time
+    now_ns = time.time_ns
     time.time = lambda: now() + AHEAD_SECONDS
     time.time_ns = lambda: now_ns() + AHEAD_SECONDS * 10**9
 
@@ -76,39 +78,40 @@ def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
     from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
     from pyraft_fast.testing._history import History
     from pyraft_fast.testing._programs import ProgramCode
-    from pyraft_fast.testing._replay import play
+    from pyraft_fast.testing._replay import replay_log
 
     path, machines, handlers, base = request
     sys.path[:] = path
     environment = type(os.environ)
-    program = ProgramCode.found(machines, handlers)
-    history, entries = History(), RecordedEntries(Checkpoint(*base))
+    program = ProgramCode.from_locations(machines, handlers)
+    history = History()
+    entries = RecordedEntries(Checkpoint(*base))
     entries.records = records
 
     # The program was imported with the real environment, which it may need for its settings.
     # Changing the class also affects modules that have done `from os import environ`.
     os.environ.__class__ = OtherEnvironment
     try:
-        play(program, entries, history, "there")
+        replay_log(program, entries, history, "there")
     finally:
         os.environ.__class__ = environment
 
     return (
         packb([name, answer, [[key, *value] for key, value in held.items()], added])
-        for name, answer, held, added in history.done
+        for name, answer, held, added in history.results
     )
 
 
 def main() -> None:
     """Replay logs until the parent closes the pipe."""
-    line = Connection(int(sys.argv[1]), writable=False)
+    requests = Connection(int(sys.argv[1]), writable=False)
     answers = Connection(int(sys.argv[2]), readable=False)
     shift_clock()
     random.seed(1)
     while True:
         try:
-            request = unpackb(line.recv_bytes())
-            records = [*parts_of(iter(line.recv_bytes, END))]
+            request = unpackb(requests.recv_bytes())
+            records = [*parts_of(iter(requests.recv_bytes, END))]
         except EOFError:
             return
         try:

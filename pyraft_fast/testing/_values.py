@@ -36,7 +36,7 @@ from pyraft_fast.machines._values.records import hints_of, slots_of
 from pyraft_fast.testing._steps import keywords_of
 
 Strategy: TypeAlias = "st.SearchStrategy[Any]"
-Own: TypeAlias = Mapping[Any, Strategy]  # the test's overrides, by type or parameter name
+Overrides: TypeAlias = Mapping[Any, Strategy]  # the test's overrides, by type or parameter name
 DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.timezone.utc)
 SIZE_MAX: Final = 3  # elements per container
 
@@ -67,48 +67,52 @@ PLAIN: Final[dict[Any, Strategy]] = {
 PLAIN[Any] = st.one_of(PLAIN[str], PLAIN[int], st.none())
 
 
-def values_of(kind: Any, own: Own = PLAIN) -> Strategy:
-    """Return a strategy for the type `kind`. Strategies in `own` take precedence at any depth."""
-    origin, parts = get_origin(kind), get_args(kind)
+def values_of(kind: Any, overrides: Overrides = PLAIN) -> Strategy:
+    """Return a strategy for the type `kind`. The `overrides` take precedence at any depth."""
+    origin = get_origin(kind)
+    parts = get_args(kind)
     with suppress(TypeError):  # the metadata of an annotation need not be hashable
-        if kind in own or kind in PLAIN:
-            return own[kind] if kind in own else PLAIN[kind]
+        if kind in overrides or kind in PLAIN:
+            return overrides[kind] if kind in overrides else PLAIN[kind]
 
     if origin is Annotated:
-        return _limited(parts[0], parts[1:], own)
+        return _constrained(parts[0], parts[1:], overrides)
     if origin is Literal:
         return st.sampled_from(parts)
     if origin in (Union, types.UnionType):
-        return st.one_of(*(values_of(part, own) for part in parts))
+        return st.one_of(*(values_of(part, overrides) for part in parts))
 
     if isinstance(origin or kind, type) and issubclass(origin or kind, (list, set, frozenset)):
-        items = values_of(parts[0] if parts else Any, own)
+        items = values_of(parts[0] if parts else Any, overrides)
         return st.lists(items, max_size=SIZE_MAX).map(origin or kind)
     if origin is tuple and Ellipsis not in parts:
-        return st.tuples(*(values_of(part, own) for part in parts))
+        return st.tuples(*(values_of(part, overrides) for part in parts))
     if (origin or kind) is tuple:
-        return st.lists(values_of(parts[0] if parts else Any, own), max_size=SIZE_MAX).map(tuple)
+        return st.lists(values_of(parts[0] if parts else Any, overrides), max_size=SIZE_MAX).map(
+            tuple
+        )
     if (origin or kind) is dict:
-        names, items = (values_of(part, own) for part in parts or (str, Any))
+        names, items = (values_of(part, overrides) for part in parts or (str, Any))
         return st.dictionaries(names, items, max_size=SIZE_MAX)
 
     if isinstance(kind, type) and issubclass(kind, Enum):
         return st.sampled_from([*kind])
     if models.is_record(origin or kind):
-        return st.deferred(lambda: _records(kind, own))  # it may have fields of its own type
-    if underlying(kind) is not kind:
-        return st.deferred(lambda: values_of(underlying(kind), own))  # an alias may contain itself
+        return st.deferred(lambda: _records(kind, overrides))  # it may have fields of its own type
+    if underlying(kind) is not kind:  # a type alias, which may contain itself
+        return st.deferred(lambda: values_of(underlying(kind), overrides))
     if models.standard_type(kind) is not None:
-        return values_of(models.standard_type(kind), own)
+        return values_of(models.standard_type(kind), overrides)
     if models.is_custom(kind):
         return _parsed(kind)
     return st.from_type(kind)
 
 
-def _records(kind: Any, own: Own) -> Strategy:
+def _records(kind: Any, overrides: Overrides) -> Strategy:
     """Return a strategy for a record class. Fields with a default are sometimes left out."""
     cls = get_origin(kind) or kind
-    hints, keywords = hints_of(kind), keywords_of(cls)
+    hints = hints_of(kind)
+    keywords = keywords_of(cls)
 
     # pydantic keeps a field's constraints apart from its type, so put them back together.
     for name, declared in models.fields_of(cls).items():
@@ -121,10 +125,10 @@ def _records(kind: Any, own: Own) -> Strategy:
         if field.name not in keywords:
             continue
         arguments = required if field.is_required else optional
-        if field.name in own:
-            arguments[keywords[field.name]] = own[field.name]
+        if field.name in overrides:
+            arguments[keywords[field.name]] = overrides[field.name]
         else:
-            arguments[keywords[field.name]] = values_of(hints[field.name], own)
+            arguments[keywords[field.name]] = values_of(hints[field.name], overrides)
 
     def construct(arguments: dict[str, Any]) -> Any:
         try:
@@ -138,7 +142,8 @@ def _records(kind: Any, own: Own) -> Strategy:
 
 def _parsed(kind: Any) -> Strategy:
     """Values of a type that pydantic makes from text, such as `HttpUrl`."""
-    adapter, values = models.adapter(kind), []
+    adapter = models.adapter(kind)
+    values = []
     for text in TEXTS:
         with suppress(ValueError):
             values.append(adapter.validate_python(text))
@@ -152,16 +157,16 @@ def _integers_within(bounds: dict[str, Any]) -> Strategy:
     return st.integers(int(least), int(most))
 
 
-def _limited(plain: Any, notes: Sequence[Any], own: Own) -> Strategy:
-    """Return a strategy for `Annotated[plain, *notes]` that satisfies its constraints."""
-    values = values_of(plain, own)
-    check = check_of(plain, notes, is_argument=False)
+def _constrained(plain: Any, metadata: Sequence[Any], overrides: Overrides) -> Strategy:
+    """Return a strategy for `Annotated[plain, *metadata]` that satisfies its constraints."""
+    values = values_of(plain, overrides)
+    check = check_of(plain, metadata, is_argument=False)
     if check is None:
         return values
 
     # Our few values may all be invalid, as for a number from 18 to 99. So add candidates that are
     # made from the constraints, such as 17, 18 and 19. The filter below drops the invalid ones.
-    bounds = bounds_of(notes)
+    bounds = bounds_of(metadata)
     if plain in (int, float, Decimal):
         ends = [bounds[name] for name in ("ge", "gt", "le", "lt") if name in bounds]
         ends = [Decimal(str(end)) if plain is Decimal else plain(end) for end in ends]
@@ -174,7 +179,7 @@ def _limited(plain: Any, notes: Sequence[Any], own: Own) -> Strategy:
         values |= _of(*(letter * bounds["min_length"] for letter in "ab"))
     elif get_origin(plain) is list and "min_length" in bounds:
         size = bounds["min_length"]
-        values |= st.lists(values_of(get_args(plain)[0], own), min_size=size, max_size=size)
+        values |= st.lists(values_of(get_args(plain)[0], overrides), min_size=size, max_size=size)
 
     def fits(value: Any) -> bool:
         try:
