@@ -65,7 +65,8 @@ def commands(
     steps = st.one_of(*writes * WRITE_WEIGHT, *reads, st.sampled_from(EVENTS))
 
     # hypothesis makes lists of about five elements, too few for many bugs, so we join several.
-    parts = [st.lists(steps, max_size=steps_max // PARTS) for _ in range(PARTS)]
+    sizes = [(steps_max + part) // PARTS for part in range(PARTS)]  # they add up to `steps_max`
+    parts = [st.lists(steps, max_size=size) for size in sizes]
     return st.tuples(*parts).map(lambda some: [*chain(*some)])
 
 

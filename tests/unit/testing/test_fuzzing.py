@@ -232,3 +232,9 @@ def test_a_missing_hypothesis_is_reported_with_the_install_command() -> None:
 def test_keyword_only_parameters_are_passed_by_name() -> None:
     with pytest.raises(Fails, match=r"cluster\[Library\].add\('a', 'a', line=0\)"):
         fuzz(Library, invariant=lambda cluster: not cluster[Library].summary()[0])
+
+
+@pytest.mark.parametrize("steps_max", [1, 2])
+def test_a_short_sequence_still_runs_commands(steps_max: int) -> None:
+    with pytest.raises(Fails, match="it has run"):
+        fuzz(Bank, values={"iban": st.just("DE02")}, steps_max=steps_max)
