@@ -42,6 +42,7 @@ class TwinProcess:
 
     def __init__(self) -> None:
         self.pid = os.getpid()  # a forked process needs its own twin
+        self.has_unread_answer = False
         request_reader, request_writer = os.pipe()
         answer_reader, answer_writer = os.pipe()
         self._requests = Connection(request_writer, readable=False)
@@ -71,6 +72,7 @@ class TwinProcess:
 
         The caller must read all of `results` before it sends another log.
         """
+        self.has_unread_answer = True
         try:
             self._requests.send_bytes(packb([sys.path, *locations, entries.base]))
             for block in blocks(entries.records):
@@ -84,6 +86,7 @@ class TwinProcess:
             name, answer, held, added = unpackb(part)  # tuples in keys arrive as lists
             found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}
             yield CommandResult(name, answer, found, [hashable(key) for key in added])
+        self.has_unread_answer = False
 
     def _receive(self) -> bytes:
         try:
@@ -92,7 +95,9 @@ class TwinProcess:
                 raise NotRun(f"the replay process did not finish within {ANSWER_SECONDS:.0f} s")
             block = self._answers.recv_bytes()
             if block == FAILED:
-                raise NotRun(self._answers.recv_bytes().decode())
+                reason = self._answers.recv_bytes().decode()
+                self.has_unread_answer = False
+                raise NotRun(reason)
             return block
         except (EOFError, OSError):
             raise self._ended() from None
@@ -130,7 +135,14 @@ def shared_twin() -> TwinProcess:
     """Return the twin, starting it if necessary. Raises NotRun inside a twin."""
     if IN_TWIN in os.environ:  # or each twin would import the program and start another
         raise NotRun("the twin process does not start a twin of its own")
-    if not _running or _running[0].pid != os.getpid() or _running[0].is_closed:
+
+    # If a comparison was interrupted, as by a test's time limit, its results are still in the pipe.
+    # The next test would take them for its own.
+    has_twin = bool(_running) and _running[0].pid == os.getpid()
+    if has_twin and _running[0].has_unread_answer:
+        _running[0].close()
+
+    if not has_twin or _running[0].is_closed:
         _running[:] = [TwinProcess()]
     return _running[0]
 
