@@ -19,7 +19,7 @@ at a time, and every node stores their changes. An exception undoes the whole wr
 - A dict is stored item by item. So `dict[int, bool]` serves as an ordered set that is cheap to
   change, however large it grows.
 - A `Table` is a dict whose items vanish after `expire(key, seconds)`. `Leases` is a table whose
-  time stands still while the cluster is down. No code runs when an item expires.
+  time stands still while the cluster is down. No method runs when an item expires.
 - `self.wait(seconds)` never returns. It undoes the command, which starts again when an item that it
   has looked at changes or expires. After `seconds`, the caller gets None, or `otherwise`. Writes
   that wait in the same `line` take turns.

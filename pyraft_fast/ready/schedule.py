@@ -158,6 +158,9 @@ class Schedule(Machine):
         """
         check_lease(lease)
         self._wake()
+
+        # A command that has looked at a whole dict is woken by any change to its machine. So the
+        # expiry of an alarm ends this wait, although we never read `alarms`.
         if not self.awake:
             self.wait(wait, line="claim")
 
