@@ -25,6 +25,7 @@ from pyraft_fast._server.process.signals import (
     after_own_handlers,
     on_signals,
     polling,
+    program_handles_sigterm,
 )
 from pyraft_fast.errors import StartError
 from pyraft_fast.future import Future, in_thread
@@ -112,6 +113,8 @@ class NodeContextManager(Lifecycle):
 
     def _start_and_wait(self) -> None:
         self.start()
+        if self._with_block.is_lifespan:
+            self._this_run.is_in_use = False  # until the server has been told that it may serve
         sharing = self._this_run.sharing
         if self._with_block.is_lifespan and sharing is not None and sharing.joins_running_server():
             return  # uvicorn gives up a reload if a new worker takes 5 s, so only its calls wait
@@ -160,12 +163,22 @@ class NodeContextManager(Lifecycle):
         """Run the node with a web application: `FastAPI(lifespan=node.lifespan)`.
 
         A server's first workers wait until the node can answer. Those of a reload start at once.
+        If a command stops the node, or it fails, the server shuts down as it does on SIGTERM.
+        `shutdown()` stops only the node.
         """
         self.is_shared = True
         self._with_block.is_lifespan = True
         try:
             async with self:
-                yield
+                run = self._this_run
+                run.ends_on_sigterm = program_handles_sigterm()  # a test client does not
+                run.is_in_use = True
+                if self.shutdown_flag:  # it has stopped since it was ready
+                    self._end_web_server()
+                try:
+                    yield
+                finally:
+                    run.is_in_use = False
         finally:
             self._with_block.is_lifespan = False
 

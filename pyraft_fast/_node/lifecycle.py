@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+import os
+import signal
 import threading
 import time
 from collections.abc import Callable
@@ -28,6 +30,7 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.exits import Exit, has_log_handler, omit_traceback, print_error
 from pyraft_fast._server.process.first_data import keep_first_data
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
+from pyraft_fast._server.process.web_server import end_master
 from pyraft_fast._server.tasks.services import Services
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
@@ -71,6 +74,8 @@ class _Run:
     services: Services = dataclasses.field(default_factory=Services)
     ending: threading.Thread | None = None
     is_for_all: bool = False  # the other processes of this server must not take the node over
+    is_in_use: bool = False  # before that, a server learns of a failure from an exception
+    ends_on_sigterm: bool = False  # this process is known to be a web server's
 
 
 class Lifecycle(DataView):
@@ -241,6 +246,7 @@ class Lifecycle(DataView):
         finally:
             run.has_started.set()
         if not self.shutdown_flag:
+            run.is_in_use = True
             run.with_program = stop_with_program(self.nid, self._stopped, self.shutdown)
 
     def _serve(self) -> None:
@@ -383,9 +389,25 @@ class Lifecycle(DataView):
                 sharing.close((self._exit.status, self._exit.reason) if run.is_for_all else None)
             self._feed.end()
             log("stopped")
+            self._end_web_server()
             self._stopped.set()
             if run.with_program is not None:
                 join_thread(run.with_program)
+
+    def _end_web_server(self) -> None:
+        """End the server that needs this node, if a command or a failure has stopped the node."""
+        run = self._this_run
+        sharing = run.sharing
+        if sharing is None or not run.is_in_use:
+            return
+
+        is_for_all = run.is_for_all or sharing.has_ended_for_all
+        if is_for_all and sharing.is_worker and end_master():
+            self.log_info("the web server ends with its node")
+        elif run.ends_on_sigterm and (is_for_all or self._exit.status):
+            # After a failure in this worker alone, another one may still take the node over.
+            self.log_info(f"process {os.getpid()} of the web server ends with its node")
+            os.kill(os.getpid(), signal.SIGTERM)
 
     def join(self, timeout: float | None = None) -> bool:
         """Wait until the node has stopped. Returns False if `timeout` seconds pass first.

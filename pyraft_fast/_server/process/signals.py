@@ -105,6 +105,12 @@ def after_own_handlers(notify: Callable[[], object]) -> Iterator[None]:
                 signal.signal(number, handler)
 
 
+def program_handles_sigterm() -> bool:
+    """Whether this is the main thread of a program with its own handler, as a web server has."""
+    is_main = threading.current_thread() is threading.main_thread()
+    return is_main and _is_of_program(signal.getsignal(signal.SIGTERM))
+
+
 def _is_of_program(handler: object) -> bool:
     if not callable(handler) or handler is signal.default_int_handler:
         return False

@@ -133,6 +133,7 @@ class SharedNode:
         self._forsaken: list[object] = []  # what a fork has left us; it must never be finalized
         self._is_child = False
         self._has_started = has_started
+        self.has_ended_for_all = False  # the owner has told us that no process may take over
         self._reset()
         forks.watch(self)
 
@@ -154,6 +155,11 @@ class SharedNode:
     def is_relay_client(self) -> bool:
         """Whether the node is not this process's to run."""
         return self._lock_fd < 0
+
+    @property
+    def is_worker(self) -> bool:
+        """Whether this is neither the first process of its server, nor a dedicated one."""
+        return self._assignment is None and os.getpid() != self._server_pid
 
     @property
     def _joining(self) -> threading.Lock:
@@ -501,6 +507,7 @@ class SharedNode:
         self._run(remote.use, None)
         if ended is not None:
             self._is_ending.set()
+            self.has_ended_for_all = True
             status, reason = ended
             if status:
                 self._node.fail(reason, status)
