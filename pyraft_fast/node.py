@@ -22,6 +22,7 @@ from functools import partial, update_wrapper
 from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.methods import (  # noqa: F401  # Calls and OrderedSender were released
     Calls,
     MachineCalls,
@@ -35,12 +36,10 @@ from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._commands.handlers import numbers
-from pyraft_fast._commands.handlers.calls import HandlerRun, words_of
-from pyraft_fast._commands.handlers.replies import plain_reply, record_depth_of
+from pyraft_fast._commands.handlers.calls import HandlerRun
 from pyraft_fast._commands.handlers.signatures import table_of
-from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.codes import DATABASE, KEYLESS, is_plain
+from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
 from pyraft_fast._commands.state.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
 from pyraft_fast._commands.targets import worker_of
 from pyraft_fast._config.address import parse_address
@@ -53,7 +52,6 @@ from pyraft_fast._server.process.restore import import_snapshot, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import (
-    CommandError,
     ConfigError,
     CrossSlot,
     RaftException,
@@ -256,13 +254,16 @@ class RaftNode(NodeContextManager):
         """Calls that outlast a failover: `await node.retrying(5)[Orders].add("a", "pen", 3)`.
 
         They are retried for `timeout` seconds, as a client's are, and a write takes effect once.
+        For a handler or a Redis command, write `await node.retrying().call("incr", "visits")`, or
+        in a thread, `node.retrying().sync.call("incr", "visits")`.
         """
         is_number = isinstance(timeout, (int, float))
         calls: RetryingCalls | None = self._machine_calls.get(timeout) if is_number else None
         if calls is None:
             if len(self._machine_calls) >= LEVELS_KEPT:
                 self._machine_calls.clear()
-            calls = self._machine_calls[timeout] = RetryingCalls(self._find, self._ask, timeout)
+            calls = RetryingCalls(self._find, self._ask, self._retry, timeout)
+            self._machine_calls[timeout] = calls
         return calls
 
     def ordered(self) -> OrderedSender:
@@ -273,7 +274,7 @@ class RaftNode(NodeContextManager):
         """
         return OrderedSender(self._find, self._ask)
 
-    # Routes hold on to these two, and a test cluster may replace what they use later.
+    # Routes hold on to these three, and a test cluster may replace what they use later.
 
     def _find(self, machine: type[Machine]) -> Machine:
         try:
@@ -296,6 +297,11 @@ class RaftNode(NodeContextManager):
         if timeout is not None and self._is_left_to_server():
             timeout = None  # no retry could help
         return self._sender.ask(words, blocks, level, timeout)
+
+    def _retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
+        if self._is_left_to_server():  # no retry could help
+            return self.engine.submit(words)
+        return self._sender.retry(words, blocks, timeout)
 
     def changes(
         self,
@@ -375,17 +381,8 @@ class RaftNode(NodeContextManager):
         reply = self.store.tracker.call(HandlerRun, self, words)
         if reply is not NotImplemented:
             return reply
-        name = words_of(words[:1])[0].lower()
-        if not is_callable_from_script(name):  # such as a handler, which may take a bool
-            numbered = tuple(int(word) if isinstance(word, bool) else word for word in words)
-            return self.propose(words_of(numbered))
-        command = words_of(words)
-        if not is_plain(command):  # the log would refuse it, or turn its tuples into lists
-            raise CommandError(
-                "outside a handler, a record can hold only lists, dicts, str, bytes, bool, None, "
-                "floats and ints of 64 bits; let a write handler store other types"
-            )
-        return plain_reply(self.propose(command), record_depth_of(name, command))
+        command = CommandCall(words)
+        return command.take(self.propose(command.words))
 
     def propose(self, cmd: Any, worker_offset: int = 0, async_run: bool = False) -> Any:
         """Run a command through the log or as a read, depending on its flags.

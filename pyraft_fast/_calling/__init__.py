@@ -6,7 +6,7 @@
 
 | module | job |
 | --- | --- |
-| `methods` | turns a call into words |
+| `methods`, `commands` | turn a call of a machine, or of any other command, into words |
 | `answers`, `failures`, `objects` | encode answers, exceptions and the values of plain handlers |
 | `sessions`, `operation` | the rules: what to send, and when to try again; no I/O and no clock |
 | `pending` | follows those rules from callbacks; the blocking client follows them in a loop |

@@ -13,10 +13,11 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._base.refusals import UnknownCommand
-from pyraft_fast._calling import objects
+from pyraft_fast._calling import blocked_threads, objects
 from pyraft_fast._calling.answers import decode_answer
+from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.failures import OURS, failure_of
-from pyraft_fast._calling.methods import MachineCalls, OrderedSender
+from pyraft_fast._calling.methods import Ask, MachineCalls, OrderedSender, Waiting
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._calling.sessions import ClusterClock, Sessions
@@ -27,6 +28,7 @@ from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
 from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
+from pyraft_fast.machines._values.answer import Answer
 from pyraft_fast.read_level import ReadLevel, parse_level
 
 SAMPLE_SECONDS: Final = 60.0  # how long a sample of the cluster's clock is used
@@ -61,11 +63,41 @@ class ProgramHost(Protocol):
     def shutdown_flag(self) -> bool: ...
 
 
+def _call_command(send: Ask, values: tuple[object, ...]) -> Answer[Any]:
+    command = CommandCall(values)
+    return Answer(send(command.words), command)  # type: ignore[arg-type]  # it needs only `take`
+
+
+class BlockingRetryingCalls(Waiting):
+    """Retried calls for threads, which return the result itself."""
+
+    def __init__(self, find: Callable[[type[Any]], object], ask: Ask, send: Ask) -> None:
+        super().__init__(find, ask)
+        self._send = send
+
+    def call(self, *words: object) -> Any:
+        """Run a handler or a Redis command, with the arguments and the result of `node.call`."""
+        answer = _call_command(self._send, words)
+        call = answer.future
+        if isinstance(call, PendingCall) and call.operation.kind.waits:
+            return blocked_threads.wait_for(answer)
+        return answer.get(None)
+
+
 class RetryingCalls(MachineCalls):
-    """A node's machines, for calls that are retried: `node.retrying(5)[Orders].add("a")`."""
+    """A node's commands, for calls that are retried: `node.retrying(5)[Orders].add("a")`.
+
+    `ask` sends the commands of machines, and `retry` all others.
+    """
+
+    sync: BlockingRetryingCalls
 
     def __init__(
-        self, find: Callable[[type[Any]], object], ask: Callable[..., Future], timeout: float
+        self,
+        find: Callable[[type[Any]], object],
+        ask: Callable[..., Future],
+        retry: Callable[..., Future],
+        timeout: float,
     ) -> None:
         if not (isinstance(timeout, (int, float)) and 0 < timeout <= TIMEOUT_SECONDS_MAX):
             raise ConfigError(
@@ -73,6 +105,14 @@ class RetryingCalls(MachineCalls):
                 f"not {timeout!r}"
             )
         super().__init__(find, partial(ask, timeout=timeout))
+        self._send = partial(retry, blocks=False, timeout=timeout)
+        self.sync = BlockingRetryingCalls(
+            find, partial(self._ask, blocks=True), partial(self._send, blocks=True)
+        )
+
+    def call(self, *words: object) -> Answer[Any]:
+        """Run a handler or a Redis command. Await this for the result that `node.call` returns."""
+        return _call_command(self._send, words)
 
     def reading(self, level: str) -> MachineCalls:
         """The same calls, with their own level for reads. Raises ConfigError for an unknown one."""
@@ -142,9 +182,21 @@ class ProgramSender(Sender):
         call.level = level
         return self._start(call, blocks)
 
-    def request(self, words: list[Any], target: int, blocks: bool) -> Future:
-        """Send any command to the node in another worker."""
-        call = self._new_call(words, self._kind_in_table(words, target), None, target)
+    def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
+        """Send a handler's or a built-in command, and retry it for `timeout` seconds."""
+        engine = self.node.engine
+        # A misspelt name should fail at once. A handler's write must be refused, but a later
+        # attempt would come from another thread, and pass.
+        is_unknown = self.node.worker_map[0].table.resolve(words[0]) is None
+        if is_unknown or engine.in_handler():
+            return engine.submit(words, 0, blocks)  # type: ignore[no-any-return]
+        return self.request(words, 0, blocks, timeout)
+
+    def request(
+        self, words: list[Any], target: int, blocks: bool, timeout: float | None = None
+    ) -> Future:
+        """Send any command to the node, in whichever worker that is."""
+        call = self._new_call(words, self._kind_in_table(words, target), timeout, target)
         try:
             call.packed = objects.pack(words)
         except RaftException as error:

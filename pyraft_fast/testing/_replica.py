@@ -137,6 +137,11 @@ class SimulatedSender(ProgramSender):
         engine: SimulatedEngine = self.node.engine
         return ask() if timeout is None else engine.drive(ask)
 
+    def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
+        """See `ProgramSender`."""
+        engine: SimulatedEngine = self.node.engine
+        return engine.drive(partial(super().retry, words, blocks, timeout))
+
 
 class UnsyncedDisk(OsDisk):
     """A disk that skips syncing, because tests never lose power."""

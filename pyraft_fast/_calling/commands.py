@@ -1,0 +1,40 @@
+"""Commands that a program names by their words, as in `node.call("incr", "visits")`.
+
+They are handlers and built-in commands. The calls of machines are in `methods`.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._commands.handlers.calls import words_of
+from pyraft_fast._commands.handlers.replies import plain_reply, record_depth_of
+from pyraft_fast._commands.lua.interface import is_callable_from_script
+from pyraft_fast._commands.state.codes import is_plain
+from pyraft_fast.errors import CommandError
+
+
+class CommandCall:
+    """The `words` for a caller's values, which are mostly text. Raises CommandError."""
+
+    __slots__ = ("_is_data_command", "_name", "words")
+
+    def __init__(self, values: tuple[object, ...]) -> None:
+        self._name = words_of(values[:1])[0].lower()
+        self._is_data_command = is_callable_from_script(self._name)
+        if not self._is_data_command:  # such as a handler, which may take a bool
+            values = tuple(int(value) if isinstance(value, bool) else value for value in values)
+        self.words = words_of(values)
+
+        # The log would refuse any other record, or turn its tuples into lists.
+        if self._is_data_command and not is_plain(self.words):
+            raise CommandError(
+                "outside a handler, a record can hold only lists, dicts, str, bytes, bool, None, "
+                "floats and ints of 64 bits; let a write handler store other types"
+            )
+
+    def take(self, reply: object) -> Any:
+        """Convert the node's reply for the caller. A handler's value stays as it is."""
+        if not self._is_data_command:
+            return reply
+        return plain_reply(reply, record_depth_of(self._name, self.words))
