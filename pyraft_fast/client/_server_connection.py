@@ -37,6 +37,7 @@ class ServerConnection:
             with self._socket as plain:  # the TLS socket takes over its descriptor
                 self._socket = context.wrap_socket(plain, server_hostname=member.host)
         self._seconds = seconds
+        self._may_need_tls = context is None  # a TLS port hangs up before its first reply
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -64,6 +65,17 @@ class ServerConnection:
 
     def receive(self, count: int) -> list[Any]:
         """Read the next `count` replies."""
+        try:
+            replies = self._receive(count)
+        except ConnectionResetError as error:
+            if not self._may_need_tls:
+                raise
+            advice = f"if it is a TLS port, use rediss://{self.member}?ssl_ca_certs=FILE"
+            raise ConnectionResetError(f"{error.strerror or error}; {advice}") from None
+        self._may_need_tls = False
+        return replies
+
+    def _receive(self, count: int) -> list[Any]:
         replies: list[Any] = []
         while len(replies) < count:
             size = self._socket.recv_into(self._parser.get_buffer())
