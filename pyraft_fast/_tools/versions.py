@@ -64,7 +64,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--program",
         metavar="FILE",
-        help="a program that has a node, with its flags in quotes; or MODULE:NODE",
+        help="a file or package that has a node, with its flags in quotes; or MODULE:NODE",
     )
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)

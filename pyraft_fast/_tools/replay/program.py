@@ -17,6 +17,9 @@ import sys
 import tempfile
 import traceback
 from collections.abc import Iterator, Sequence
+from importlib import import_module
+from importlib.machinery import PathFinder
+from importlib.util import find_spec
 from multiprocessing import Pipe
 from typing import Any, Final, NoReturn
 
@@ -34,12 +37,14 @@ OUTPUT_BYTES_SHOWN: Final = 4096
 FLAGS_HINT: Final = " (flags of its own go into the same quotes: --program 'my_node.py --every 5')"
 OURS: Final = (__file__, runpy.run_path.__code__.co_filename)  # left out of tracebacks
 IMPORT_PATH: Final = re.compile(r"[\w.]+:[\w.]+")
+# The modules in which a package without a `__main__` usually has its node.
+NODE_MODULES: Final = ("app", "main", "asgi", "wsgi")
 WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
 class ReplayProgram:
-    """A program that replays `past`. `line` is its file or `-m module`, followed by its flags,
-    or else `module:node`.
+    """A program that replays `past`. `line` is its file, its package or `-m module`, followed by
+    its flags, or else `module:node`.
 
     Use it as a context manager, which ends the process. Raises ConfigError if the program never
     starts a node.
@@ -153,9 +158,41 @@ def _words(line: str) -> list[str]:
         words = shlex.split(line)
     except ValueError as error:
         raise ConfigError(f"{line!r} is not a valid command line: {error}") from None
-    if not words or not (os.path.isfile(words[0]) or (words[0] == "-m" and len(words) > 1)):
-        raise ConfigError(f"{line!r} is not a program: give its file and flags, or MODULE:NODE")
-    return words
+    name = words[0] if words else ""
+    if os.path.isfile(name) or (name == "-m" and len(words) > 1) or _locate_module(name):
+        return words
+    raise ConfigError(
+        f"{line!r} is not a program: give its file or package and its flags, or MODULE:NODE"
+    )
+
+
+def _locate_module(name: str) -> tuple[str, str] | None:
+    """The folder to import from and the module's name, for `shop`, `shop.app` or `src/shop/`.
+
+    Returns None if there is no such module. None of the program's code runs here.
+    """
+    if os.path.isdir(name):
+        return os.path.split(os.path.abspath(name))
+    parts = name.split(".")
+    if name.endswith(".py") or not all(part.isidentifier() for part in parts):
+        return None
+    if PathFinder.find_spec(parts[0], [os.getcwd()]) or find_spec(parts[0]):
+        return os.getcwd(), name
+    return None
+
+
+def _run_module(name: str) -> list[object]:
+    """Run a module as `python -m` does, or else import a package's node. Returns its globals."""
+    spec = find_spec(name)
+    is_package = spec is not None and spec.submodule_search_locations is not None
+    if not is_package or find_spec(f"{name}.__main__"):
+        return [*runpy.run_module(name, run_name="__main__", alter_sys=True).values()]
+
+    for module in (name, *(f"{name}.{inner}" for inner in NODE_MODULES)):
+        found = [*vars(import_module(module)).values()] if find_spec(module) else []
+        if any(isinstance(value, node.RaftNode) for value in found):
+            return found
+    raise SystemExit(f"found no node in the package {name}; name it, as in {name}.state:node")
 
 
 def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
@@ -169,19 +206,22 @@ def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
         vars(node)["Engine"] = Player
         is_module = words[0] == "-m"
         name, *own = words[is_module:]
-        is_imported = not os.path.isfile(name) and not is_module
-        folder = os.getcwd() if is_module or is_imported else os.path.dirname(os.path.abspath(name))
+        is_file = not is_module and os.path.isfile(name)
+        folder = os.path.dirname(os.path.abspath(name)) if is_file else os.getcwd()
+        if not (is_file or is_module) and (located := _locate_module(name)):
+            folder, name = located
+            is_module = True
         if not getattr(sys.flags, "safe_path", False):  # otherwise Python added no folder
             del sys.path[0]
         sys.path.insert(0, folder)
         sys.argv = [name, *identity, *own]
         vars(raft)["_flags_in"] = lambda variable: identity
-        if is_imported:
-            found = [pkgutil.resolve_name(name)]
-        elif is_module:
-            found = [*runpy.run_module(name, run_name="__main__", alter_sys=True).values()]
-        else:
+        if is_file:
             found = [*runpy.run_path(name, run_name="__main__").values()]
+        elif is_module:
+            found = _run_module(name)
+        else:
+            found = [pkgutil.resolve_name(name)]
         for one in found:  # a web server would start it
             if isinstance(one, node.RaftNode):
                 one.is_shared = False
