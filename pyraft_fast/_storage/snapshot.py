@@ -308,8 +308,12 @@ def items_in_steps(
 
 def verify_snapshot(path: str, disk: Disk = OS_DISK) -> Meta:
     """Check every byte of a snapshot without decoding items. Raises StorageError, DamagedFile."""
+    return _verify_records(path, _records(path, disk))
+
+
+def _verify_records(path: str, records: Iterable[bytes]) -> Meta:
     meta: Meta | None = None
-    for record in _checked_records(path, _records(path, disk)):
+    for record in _checked_records(path, records):
         if meta is None:
             meta = _decode_meta(path, record)
     if meta is None:
@@ -317,10 +321,9 @@ def verify_snapshot(path: str, disk: Disk = OS_DISK) -> Meta:
     return meta
 
 
-def verify_stream(name: str, pieces: Iterable[bytes]) -> None:
+def verify_stream(name: str, pieces: Iterable[bytes]) -> Meta:
     """Check every byte of a snapshot that arrives in pieces of any size. Raises DamagedFile."""
-    for _ in _checked_records(name, _streamed_records(name, pieces)):
-        pass
+    return _verify_records(name, _streamed_records(name, pieces))
 
 
 def newest_valid(
