@@ -30,14 +30,18 @@ VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
 
 
 def summaries(node: object) -> list[dict[str, Any]]:
-    """The name, version and number of dict items of each of a node's machines."""
+    """The name, version and number of dict items of each of a node's machines, without timers."""
     machines = getattr(node, "machines", None)
     lineages = {} if machines is None else machines.versions.lineages
     return [
         {
             "name": name,
             "version": lineage.active,
-            "items": sum(len(table.data) for table in lineage.newest.tables.values()),
+            "items": sum(
+                len(table.data)
+                for field, table in lineage.newest.tables.items()
+                if field not in lineage.newest.shape.timers
+            ),
         }
         for name, lineage in sorted(lineages.items())
     ]

@@ -2,6 +2,7 @@
 "use strict";
 
 const SHORT_LENGTH_MAX = 12; // a longer value may be wrapped or cut
+const DATE = /^\d{4}-\d\d-\d\d([T ][\d:.]+(Z|[+-][\d:]+)?)?$/;
 
 function button(text, onClick, className = "") {
   const element = make("button", className, text);
@@ -10,9 +11,14 @@ function button(text, onClick, className = "") {
   return element;
 }
 
+function valueClass(text) {
+  if (DATE.test(text)) return "date";
+  return text.length > SHORT_LENGTH_MAX ? "long" : "";
+}
+
 function valueCell(text) {
   const isAbsent = ["null", "(redacted)", "(not set)"].includes(text);
-  const value = make("div", text.length > SHORT_LENGTH_MAX ? "long" : "", text);
+  const value = make("div", valueClass(text), text);
   return make("td", isAbsent ? "soft" : "", value);
 }
 
