@@ -6,7 +6,6 @@ from pyraft_fast import raft
 from pyraft_fast.errors import Unavailable
 
 node = raft.make_default_node(variable="NODE", machines=[Seats])
-node.config_set("raft-read-timeout", "5")  # a read that runs away must not hold up the server
 seats = node.retrying(timeout=10)[Seats]
 app = FastAPI(lifespan=node.lifespan)
 
