@@ -7,7 +7,7 @@
 | module | job |
 | --- | --- |
 | `methods`, `commands` | turn a call of a machine, or of any other command, into words |
-| `answers`, `failures`, `objects` | encode answers, exceptions and the values of plain handlers |
+| `answers`, `failures` | encode answers and exceptions |
 | `sessions`, `operation` | the rules: what to send, and when to try again; no I/O and no clock |
 | `pending` | follows those rules from callbacks; the blocking client follows them in a loop |
 | `program`, `timers` | the calls of a node's own program |

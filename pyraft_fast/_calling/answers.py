@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 from pyraft_fast._base.limits import ANSWER_BYTES_MAX
 from pyraft_fast._native._resp import ReplyParser
-from pyraft_fast.errors import HandlerError, RaftException, ReplyError, text_of
+from pyraft_fast.errors import CommandError, HandlerError, RaftException, ReplyError, text_of
 from pyraft_fast.machines._execution.raised import pack_object
+from pyraft_fast.protocol import _objects as objects
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._failures import details_of
 from pyraft_fast.protocol._plain import unpack_plain
@@ -26,6 +28,9 @@ def decode_answer(reply: object, has_details: bool = True) -> Any:
         return reply.error
     if reply.details and has_details:
         return ReplyError(reply.details)
+    if reply.typed_value:
+        with contextlib.suppress(CommandError):  # another release has stored a class that we lack
+            return objects.unpack(reply.typed_value)
     return decode_resp(bytes(reply.data))
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._base.refusals import UnknownCommand
-from pyraft_fast._calling import blocked_threads, objects
+from pyraft_fast._calling import blocked_threads
 from pyraft_fast._calling.answers import decode_answer
 from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.failures import OURS, failure_of
@@ -29,6 +29,7 @@ from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._values.answer import Answer
+from pyraft_fast.protocol import _objects as objects
 from pyraft_fast.read_level import ReadLevel, parse_level
 
 SAMPLE_SECONDS: Final = 60.0  # how long a sample of the cluster's clock is used

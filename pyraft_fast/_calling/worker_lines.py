@@ -27,7 +27,6 @@ from math import inf
 from typing import Any, Final
 from weakref import WeakValueDictionary, finalize
 
-from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import decode_resp
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._calling.pending import GATHERED_MAX, PendingCall
@@ -44,6 +43,7 @@ from pyraft_fast._ipc.loop import soon
 from pyraft_fast._runtime.asyncio_internals import loop_or_none
 from pyraft_fast._runtime.platform import NO_SIGPIPE
 from pyraft_fast.errors import CommandError, RaftException, ReplyError, TryAgain, Uncertain
+from pyraft_fast.protocol import _objects as objects
 from pyraft_fast.protocol._plain import pack_plain
 
 READ_BYTES: Final = 64 * 1024

@@ -10,4 +10,4 @@ cdef class PackedAnswer:
 cdef class RawReply:
     cdef readonly object data
     cdef readonly bint is_for_python
-    cdef public object details, error
+    cdef public object details, error, typed_value

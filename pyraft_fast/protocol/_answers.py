@@ -23,4 +23,5 @@ class RawReply:
         self.data = data
         self.is_for_python = is_for_python
         self.details = ""
+        self.typed_value = b""  # the same reply with its Python types, if known; see `_objects`
         self.error: RaftException | None = None

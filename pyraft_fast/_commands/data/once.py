@@ -21,7 +21,8 @@ the deadline has not passed, the write cannot have happened. Digests cover seque
 answers, because handlers may answer differently on each node.
 
 A machine's answer to a Python caller is stored as the leader has packed it, so a repeat gets the
-same bytes. Any other answer is stored in RESP3.
+same bytes. Any other answer is stored in RESP3. That turns True into "OK" and a Decimal into text,
+so for the node's own program, such a value is also stored with its types.
 
 Of an exception, only the error line is stored. Every node saw the exception itself, and keeps the
 details of the latest ones in its own memory (`protocol._failures`).
@@ -36,6 +37,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._base.limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
+from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import (
     COMMAND_AT,
@@ -51,7 +53,8 @@ from pyraft_fast._commands.envelope import (
 )
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, unpinned
-from pyraft_fast._commands.state.rules import HASHED_REPEATS, PACKED_REPEATS
+from pyraft_fast._commands.state.copies import handed_out
+from pyraft_fast._commands.state.rules import HASHED_REPEATS, PACKED_REPEATS, TYPED_REPEATS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, arity_error, integer
 from pyraft_fast._native._resp import encode
@@ -63,10 +66,11 @@ from pyraft_fast.errors import (
     TooLate,
     TryAgain,
 )
+from pyraft_fast.protocol import _objects as objects
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._failures import details_of
 from pyraft_fast.protocol._plain import unpack_plain
-from pyraft_fast.protocol.replies import BYPASS, Status, bypassed_bytes
+from pyraft_fast.protocol.replies import BYPASS, NIL_ARRAY, Status, bypassed_bytes
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -79,6 +83,7 @@ HASHES: Final = "sessions.hashes"  # the store with the hash of the command that
 END: Final = "raft.end"
 # Begins a stored answer that is packed. No reply in RESP begins with this byte.
 PACKED: Final = b"\xc1"
+TYPED: Final = b"\xc2"  # likewise begins a pair: a reply in RESP3, and its value with its types
 
 MINUTE_MS: Final = 60_000
 KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline
@@ -178,7 +183,10 @@ class Once:
             self._keep(name, self._stored_form(value))
             return value
         encoded = _encoded(value, command)
-        self._keep(name, encoded)
+        if write.keeps_types and self._store.level >= TYPED_REPEATS:
+            self._keep(name, _with_types(value, encoded))
+        else:
+            self._keep(name, encoded)
         if isinstance(value, RaftException):
             return self._record_error(write, value, encoded)
         return value if write.keeps_types else RawReply(encoded)
@@ -239,7 +247,11 @@ class Once:
             )
         if write.keeps_types and answer.startswith(PACKED):
             return PackedAnswer(answer[len(PACKED) :])
+        typed_value = b""
+        if answer.startswith(TYPED):
+            answer, typed_value = unpackb(answer[len(TYPED) :])
         reply = RawReply(answer, write.keeps_types)
+        reply.typed_value = typed_value
         failed_number, details = self._details.get(write.session, (0, ""))
         if failed_number == write.number:
             reply.details = details
@@ -338,6 +350,18 @@ def _encoded(value: object, command: object) -> bytes:
     if type(value) is RawReply:
         return bytes(value.data)
     return encode(value, 3, _source(command))
+
+
+def _with_types(value: object, encoded: bytes) -> bytes:
+    """The stored form of an answer to the node's own program. `encoded` is its RESP3."""
+    is_exact = value is None or value is NIL_ARRAY or type(value) in (int, str, RawReply)
+    if is_exact or isinstance(value, RaftException):
+        return encoded
+    try:
+        stored = TYPED + packb([encoded, objects.pack(handed_out(value))])
+    except CommandError:  # a call from another worker gets such a value in RESP, too
+        return encoded
+    return stored if len(stored) <= ANSWER_BYTES_MAX else encoded
 
 
 def again(wait: Wait, words: Words, now_ms: int) -> Wait:

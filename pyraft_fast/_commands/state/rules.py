@@ -94,5 +94,6 @@ RECORDED_KINDS: Final = 10  # the catalog names ready-made machines and fields o
 WINDOWS_BY_END: Final = 10  # `Limits.give_back` and `amount` find a window by its end, like `use`
 WITHDRAWN_RUNS: Final = 10  # Schedule does not reuse the time of a run that a worker still has
 EXACT_CLASSES: Final = 10  # machines tell look-alike records apart, and do not rely on hashes
+TYPED_REPEATS: Final = 10  # a program that repeats a handler's write gets the same types
 RECORDED_DROPS: Final = 10  # the catalog says which removed fields all nodes want deleted
 FROZEN_LEASES: Final = 10  # leases are extended while a migration keeps them from being renewed

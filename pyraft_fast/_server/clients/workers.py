@@ -11,7 +11,6 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 
-from pyraft_fast._calling import objects
 from pyraft_fast._calling.answers import decode_answer, error_line
 from pyraft_fast._calling.worker_frames import (
     CALL,
@@ -43,6 +42,7 @@ from pyraft_fast.errors import (
     mark_fatal,
 )
 from pyraft_fast.future import Future
+from pyraft_fast.protocol import _objects as objects
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import pack_plain
 from pyraft_fast.protocol.replies import as_bypass

@@ -30,8 +30,8 @@ from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast._calling.answers import error_line
-from pyraft_fast._calling.objects import pack, unpack
 from pyraft_fast._calling.worker_frames import LENGTH, take_frames
+from pyraft_fast.protocol._objects import pack, unpack
 
 
 def frame(*message: object) -> bytes:
