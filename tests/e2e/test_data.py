@@ -375,3 +375,4 @@ def test_import_and_backup_use_tls_on_either_side(
     run("import", where, "--to", plain.addr)
     assert plain.client().get("k") == "v"
     run("backup", where, str(tmp_path / "tls.backup"))
+    assert f"use rediss://{secured.addr}" in run("status", secured.addr, status=1)

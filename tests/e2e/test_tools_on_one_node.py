@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import json
+import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import redis
 
-from pyraft_fast import Node
+from pyraft_fast import Machine, Node, Timers, write
 from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._output.progress import size_of
+from tests import ROOT
 from tests.e2e.cluster import connect, eventually, free_port
 from tests.e2e.command_line import command
 from tests.e2e.http_client import ask
@@ -61,3 +66,68 @@ def test_versions_names_the_level_of_a_cluster(node: Node) -> None:
     status, said = command("versions", node.addr)
     assert status == 0
     assert f"cluster: level {LEVEL}\n" in said
+
+
+class Seats(Machine):
+    holders: dict[str, str]
+    timers: Timers
+
+    @write
+    def hold(self, seat: str) -> None:
+        self.holders[seat] = "ann"
+        self.timers.after(900).hold(seat)
+
+
+def test_timers_are_not_counted_as_items(tmp_path: Path, port: int) -> None:
+    address = f"127.0.0.1:{free_port()}"
+    with Node("1", address, folder=tmp_path, http=f":{port}", machines=[Seats]) as node:
+        node.sync[Seats].hold("a1")
+
+        def shown() -> list[int]:
+            machines = json.loads(ask(port, "/status.json")[1])["machines"]
+            return [machine["items"] for machine in machines if machine["items"]]
+
+        assert eventually(shown) == [1]
+        assert "1 item of machines" in command("status", address)[1]
+        assert "1 item of machines" in command("backup", address, tmp_path / "backup")[1]
+
+
+def test_a_backup_into_a_pipe_is_described_on_standard_error(node: Node, tmp_path: Path) -> None:
+    words = [sys.executable, "-m", "pyraft_fast", "backup", node.addr, "-"]
+    done = subprocess.run(words, capture_output=True, check=True)
+    assert f"UTC, {size_of(len(done.stdout))}; all checksums match" in done.stderr.decode()
+    (tmp_path / "piped").write_bytes(done.stdout)
+    assert command("backup", "--check", tmp_path / "piped")[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("module", "program", "is_found"),
+    [
+        ("__init__", "kiosk", True),
+        ("__main__", "kiosk", True),
+        ("app", "./kiosk/", True),
+        ("state", "kiosk.state", True),
+        ("state", "kiosk", False),
+    ],
+)
+def test_a_program_may_be_a_package(node, tmp_path, module, program, is_found) -> None:
+    package = tmp_path / "kiosk"
+    package.mkdir()
+    (package / "__init__.py").touch()
+    (package / "names.py").write_text("VARIABLE = 'NODE'")
+    (package / f"{module}.py").write_text(
+        "from pyraft_fast import raft\nfrom .names import VARIABLE\n"
+        "node = raft.make_default_node(variable=VARIABLE)"
+    )
+    words = [sys.executable, "-m", "pyraft_fast", "versions", node.addr, "--program", program]
+    done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True)
+    assert (done.returncode == 0) == is_found, done.stderr
+    assert is_found or "as in kiosk.state:node" in done.stderr
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
+def test_the_page_does_not_wrap_a_date_like_a_long_text() -> None:
+    script = (ROOT / "pyraft_fast/_server/web/page/state.js").read_text()
+    texts = ["2030-01-02T03:04:05.678000Z", "2030-01-02 03:04:05+01:00", "2030-01-02 was rainy"]
+    script += f"console.log(...{json.dumps(texts)}.map(valueClass));"
+    assert subprocess.check_output(["node"], input=script, text=True) == "date date long\n"

@@ -8,8 +8,9 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
+from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.codes import ABSENT, DATABASE, KEYLESS
-from pyraft_fast._commands.state.kinds import split_title
+from pyraft_fast._commands.state.kinds import read_kinds, split_title
 from pyraft_fast._output.progress import size_of
 from pyraft_fast._server.process.restored_machines import is_machine_title
 from pyraft_fast._storage.disk import OsDisk, failing, replacing_file
@@ -45,15 +46,18 @@ def count_contents(path: str) -> str:
     """Count a backup's keys and items as `status` does. Its header counts our own records too."""
     counts: Counter[int | str] = Counter()
     title: int | str = 0
-    for key, code, _, _ in read_items(path):
+    timers: set[str] = set()  # their titles, which the catalog has from level 10
+    for key, code, value, _ in read_items(path):
         if code == DATABASE:
             title = key
         elif code != ABSENT and code not in KEYLESS:
             counts[title] += 1
+            if title == MACHINES and (kinds := read_kinds(value).kinds) is not None:
+                timers.update(f"{key}.{field}" for field in kinds.timers)
 
     keys = sum(count for title, count in counts.items() if isinstance(title, int))
     titles = [title for title in counts if isinstance(title, str) and is_machine_title(title)]
-    items = sum(counts[title] for title in titles if split_title(title)[1])
+    items = sum(counts[title] for title in titles if split_title(title)[1] and title not in timers)
     text = f"{keys:,} key{'s' * (keys != 1)}"
     if machines := ", ".join(sorted({split_title(title)[0] for title in titles})):
         text += f", {items:,} item{'s' * (items != 1)} of machines ({machines})"
