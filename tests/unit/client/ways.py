@@ -81,7 +81,13 @@ class Threads(Client):
 def second_worker(owner: Node) -> Iterator[Node]:
     """A node that works through a shared one, as it would in another process of the same server."""
     settings = owner.settings
-    node = Node(owner.nid, owner.addr, folder=settings.folder, machines=settings.machines)
+    node = Node(
+        owner.nid,
+        owner.addr,
+        folder=settings.folder,
+        machines=settings.machines,
+        handlers=settings.handlers,
+    )
     node.is_shared = True
     with mock.patch.object(rendezvous, "peer_of", lambda _: (1, os.geteuid())):
         node.start()
