@@ -25,6 +25,7 @@ from pyraft_fast._calling.timers import LoopClock, Timers
 from pyraft_fast._calling.worker_frames import CALL, REQUEST, write_call
 from pyraft_fast._commands.data.once import END
 from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
+from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
@@ -186,6 +187,7 @@ class ProgramSender(Sender):
     def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
         """Send a handler's or a built-in command, and retry it for `timeout` seconds."""
         engine = self.node.engine
+        words = self._with_real_name(words, 0)
         # A misspelt name should fail at once. A handler's write must be refused, but a later
         # attempt would come from another thread, and pass.
         is_unknown = self.node.worker_map[0].table.resolve(words[0]) is None
@@ -197,6 +199,7 @@ class ProgramSender(Sender):
         self, words: list[Any], target: int, blocks: bool, timeout: float | None = None
     ) -> Future:
         """Send any command to the node, in whichever worker that is."""
+        words = self._with_real_name(words, target)
         call = self._new_call(words, self._kind_in_table(words, target), timeout, target)
         try:
             call.packed = objects.pack(words)
@@ -204,6 +207,14 @@ class ProgramSender(Sender):
             call.set(error)
             return call
         return self._start(call, blocks)
+
+    def _with_real_name(self, words: list[Any], target: int) -> list[Any]:
+        """Only its real name shows that `RAFT TIMER` is a write; see `raft_spellings`."""
+        real = None if target else respelled(words)
+        if real is None:
+            return words
+        spec = self.node.worker_map[0].table.resolve(words[0])
+        return real if spec is None or spec.is_built_in else words
 
     def _kind_in_table(self, words: list[Any], target: int) -> CommandKind:
         """Look a command up in our own handler table, which is the same as the node's."""

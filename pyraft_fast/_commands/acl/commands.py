@@ -30,6 +30,7 @@ from pyraft_fast._commands.acl.user import (
 from pyraft_fast._commands.acl.users import DEFAULT, DELETE, SET, Users
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.shutdown import siblings_of
+from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._commands.words import Reply, Words, arity_error, integer
@@ -193,7 +194,7 @@ class AclAdmin:
         user = self.users.known.get(str(words[2]))
         if user is None:
             raise CommandError(f"User '{str(words[2])[:128]}' not found")
-        command = words[3:]
+        command = respelled(words[3:]) or words[3:]
         spec = self.catalogue.find(command)
         if spec is None:
             raise CommandError(f"Command '{str(command[0])[:128]}' not found")

@@ -23,11 +23,13 @@ from typing import Final
 from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.shutdown import shut_down_safely, siblings_of
+from pyraft_fast._commands.raft_spellings import WITH_DOT
 from pyraft_fast._commands.spec import (
     ADMIN,
     ALL_KEYS,
     INDIRECT,
     ITERATION,
+    SPECS,
     Commands,
     not_in_groups,
     sub,
@@ -351,6 +353,30 @@ def _raft_node(node: AdminHost, words: Words) -> object:
     raise arity_error("raft|node")
 
 
+def _help_lines() -> list[str]:
+    """RAFT HELP: the subcommands, and then the commands whose real names have a dot."""
+    either_way, only_with_dot = [], []
+    for name, spec in sorted(SPECS.items()):
+        if not name.startswith("raft."):
+            continue
+        word = name.removeprefix("raft.")
+        usage = f"{word.upper()} {spec.syntax}".strip()
+        summary = spec.summary[0].lower() + spec.summary[1:].removesuffix(".")
+        if word in WITH_DOT:
+            either_way.append(f"RAFT {usage}: {summary}")
+        else:
+            only_with_dot.append(f"RAFT.{usage}: {summary}")
+
+    return [
+        *HELP,
+        *either_way,
+        "RAFT HELP: this list",
+        "Except for SHUTDOWN, all of these also work with a dot, as in RAFT.INFO.",
+        "Nodes and client libraries send the following, which need their dot:",
+        *only_with_dot,
+    ]
+
+
 SUBCOMMANDS: Final = (
     sub("INFO", "Returns the state of consensus as JSON.", harmless=True),
     sub("LOG [start] [end]", "Returns log entries.", leaderless=True),
@@ -387,7 +413,7 @@ def do_raft(node: AdminHost, words: Words) -> object:
     if name == "SHUTDOWN" and size == 3 and option(words[2]) == "ALL":
         return node.request_async("raft.shutdown")
     if name == "HELP" and size == 2:
-        return [Status(line) for line in HELP]
+        return [Status(line) for line in _help_lines()]
     if name in ("INFO", "LOG", "SNAPSHOT", "TRANSFER", "SHUTDOWN", "HELP"):
         raise arity_error(f"raft|{name.lower()}")
     raise subcommand_error("raft", words[1])

@@ -14,6 +14,7 @@ from pyraft_fast._base.limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
 from pyraft_fast._calling.program import too_many_calls
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.gate import WAIT, Caller
+from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
@@ -135,6 +136,9 @@ class CallQueue:
         if self.held:
             self.retry()
         command = self._command_of(call)
+        if (command is None or command.has_subcommands) and (real := respelled(call.words)):
+            call.words = real
+            command = self._command_of(call)
         if command is not None and command.whole.write and (self.backlog or self._is_throttled()):
             self._add_to_backlog(call)
         else:

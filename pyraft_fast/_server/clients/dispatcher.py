@@ -16,6 +16,7 @@ from typing import Any
 
 from pyraft_fast._calling.packed_calls import unpack_call
 from pyraft_fast._commands.gate import WAIT
+from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
@@ -226,6 +227,8 @@ class Dispatcher:
                 continue
             added_bytes = proposer.added_bytes
             command = self._find(words[0])
+            if (command is None or command.has_subcommands) and self._respell(words):
+                command = self._find(words[0])
             verdict = front.gate.admit(
                 client.caller, None if command is None else command.whole, words
             )
@@ -322,6 +325,15 @@ class Dispatcher:
                 return client.dispatch_table.find(name, transaction.target)
         command = client.known.get(name)
         return client.dispatch_table.find(name, client.target) if command is None else command
+
+    def _respell(self, words: list[str]) -> bool:
+        """Give a RAFT command its real name, in place. Returns whether it had the other one."""
+        real = respelled(words)
+        # The other spelling must not bring back a command that `rename-command` has hidden.
+        if real is None or real[0] in self._front.host.store.databases.users.renames:
+            return False
+        words[:] = real
+        return True
 
     def _run_at_once(self, command: BoundCommand, words: list[str]) -> None:
         command.stats.calls += 1
