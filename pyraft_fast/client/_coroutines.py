@@ -28,6 +28,7 @@ from pyraft_fast._calling.async_line import AsyncLine, within
 from pyraft_fast._calling.methods import Calls
 from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._calling.pending import PendingCall, Sender
+from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._config.address import Address
 from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._census import investigate
@@ -60,6 +61,8 @@ class AsyncClient(BaseClient):
 
         A cancelled command may or may not have taken effect.
         """
+        if real := respelled((name, *words)):  # only the real name shows whether it is a write
+            name, words = real[0], tuple(real[1:])
         kind = self._cluster.kind_of(name)
         if kind is None:
             about = await self._run(("COMMAND", "INFO", name), READ, timeout)

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._calling.operation import READ, CommandKind
+from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._config.address import Address
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast.client._backups import fetch
@@ -87,6 +88,8 @@ class Client(BaseClient):
         A write takes effect at most once. TooLate, TryAgain and ClusterDown mean that it did not,
         and Uncertain that it may have.
         """
+        if real := respelled((name, *words)):  # only the real name shows whether it is a write
+            name, words = real[0], tuple(real[1:])
         kind = self._cluster.kind_of(name)
         if kind is None:
             kind = self._cluster.learn(name, self._run(("COMMAND", "INFO", name), READ, timeout))
