@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._output.unclaimed import log_failed_call
 from pyraft_fast.errors import HandlerError, NoAnswer
 from pyraft_fast.future import AwaitableCall, Future
 from pyraft_fast.machines._values.messages import explained
@@ -170,4 +171,5 @@ def _name(future: Future) -> str:
 
 def _report(future: Future) -> None:
     if isinstance(future.value, BaseException):
-        logger.error("%s failed, and nobody awaited its answer: %s", _name(future), future.value)
+        message = "%s failed, and nobody awaited its answer: %s"
+        log_failed_call(logger, future, message, _name(future), future.value)

@@ -50,7 +50,7 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
         raise CommandError(
             f"{step.function.__name__} cannot convert {title}[{name!r}]: "
             f"{type(error).__name__}: {explained(error)}"
-        ) from None
+        ) from error
 
 
 def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:

@@ -28,6 +28,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast._output.development import is_program_outdated, remember
+from pyraft_fast._output.unclaimed import cause_text
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -151,7 +152,7 @@ class MigrationDriver:
         """Record why a job has failed, and let the machine take writes again."""
         entry, problem = self._lineage.entry, failure_text(error)
         if problem != entry.problem or entry.is_frozen:
-            self._cluster.host.log_error(f"{self._lineage.name}: {problem}")
+            self._cluster.host.log_error(f"{self._lineage.name}: {problem}{cause_text(error)}")
             yield from self._update_entry(problem=problem, is_frozen=False)
 
     def _remember_code(self, release: Release) -> bool:

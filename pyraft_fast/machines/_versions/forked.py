@@ -23,10 +23,12 @@ from typing import IO, Any, Final, NoReturn, Protocol
 
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._output.unclaimed import cause_text
 from pyraft_fast._runtime.fork import detach
 from pyraft_fast._runtime.forked_child import ForkedChild
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.problems import ended_early
+from pyraft_fast.protocol._failures import RemoteTraceback
 
 logger = get_logger(__name__)
 
@@ -69,7 +71,8 @@ class ForkedJob:
                 break
             kind, value = unpackb(data)
             if kind == "error":
-                raise CommandError(value)
+                text, cause = value
+                raise CommandError(text) from (RemoteTraceback(cause) if cause else None)
             if kind == "end":
                 return
             if kind == "log":
@@ -108,7 +111,8 @@ def _run(function: Callable[[], Iterable[Any]], parent: int, file: IO[bytes]) ->
             put("value", value)
         put("end", None)
     except Exception as error:
-        put("error", str(error) if isinstance(error, CommandError) else repr(error))
+        text = str(error) if isinstance(error, CommandError) else repr(error)
+        put("error", [text, cause_text(error)])
     file.flush()
     return 0
 
