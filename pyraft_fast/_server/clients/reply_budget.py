@@ -81,5 +81,5 @@ class ReplyBudget:
         except RaftException:
             return 0
         except BaseException as error:
-            command.failure(error)
+            command.check_failed(error)
             return 0

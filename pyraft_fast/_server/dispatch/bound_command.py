@@ -10,7 +10,7 @@ from typing import Any, Final
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
-from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
@@ -114,20 +114,29 @@ class BoundCommand(Signature):
         except BaseException as error:  # sys.exit() in a handler must not end the loop
             return self.failure(error)
 
-    def failure(self, error: BaseException) -> HandlerError:
+    def failure(self, error: BaseException, is_timer: bool = False) -> HandlerError:
         """The error value for an exception of the handler.
 
         The first is logged in full. The program's own classes are answers, and not failures.
+        `TimerDriver` logs the failure of a timer, since it knows the name of the write.
         """
         failures = self.failures
         if not is_own_exception(error):
             failures[self.name] = failures.get(self.name, 0) + 1
-            if failures[self.name] == 1:
+            if failures[self.name] == 1 and not is_timer:
                 logger.warning("handler %r failed", self.name, exc_info=error)
         has_changes = vars(error).pop(HAS_KEPT_CHANGES, False)
         failure = failure_of_handler(self.name, error, has_changes)
         self.stats.fail(failure)
         return failure
+
+    def check_failed(self, error: BaseException) -> None:
+        """`noop` or `estimate_reply` has raised. The write still runs, so no caller hears of it."""
+        if self.spec.source is Source.HANDLER and self.name not in self.failures:
+            logger.error("the check before handler %r failed", self.name, exc_info=error)
+            self.failures[self.name] = 1
+        else:  # a machine's check is the write itself, which raises again for its caller
+            self.failure(error)
 
 
 def system_write(name: str, refusal: RaftException | None) -> BoundCommand:

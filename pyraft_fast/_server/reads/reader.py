@@ -289,7 +289,7 @@ class Reader:
         except RaftException:
             pass
         except BaseException as error:
-            command.failure(error)
+            command.check_failed(error)
         if value is NotImplemented:
             command.noop_score = max(command.noop_score - NOOP_FINE, 0)
             command.noop_rest = NOOP_REST_VAIN

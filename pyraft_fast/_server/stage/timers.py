@@ -15,13 +15,17 @@ from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._commands.words import Words
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._output.unclaimed import log_failed_call
 from pyraft_fast._server.host import Host
 from pyraft_fast.errors import Unavailable, printable, text_of
 from pyraft_fast.future import Future
 
+logger = get_logger(__name__)
+
 BATCH_TIMERS_MAX: Final = 200  # of one field at a time, so that clients get their turn
 RETRY_SECONDS: Final = 0.05  # after a call that had no effect
-WARN_SECONDS: Final = 10.0  # between warnings about failed timers
+QUIET_SECONDS: Final = 10.0  # between the logged failures of one write
 OVERDUE_MS: Final = 1000  # before a follower takes note of a timer
 ERROR_LENGTH_MAX: Final = 500
 
@@ -49,7 +53,7 @@ class TimerDriver:
         self._is_stuck = False  # a call of the current batch had no effect
         self._overdue: set[tuple[Any, ...]] = set()  # as a follower saw it a second ago
         self._warned: set[str] = set()
-        self._warn_at = 0.0
+        self._quiet_until: dict[str, float] = {}  # by the name of a write that has failed
         self.counts: list[dict[str, Any]] = []  # for INFO, at most a second old
         machines.watch_timers(self._changed)
 
@@ -117,12 +121,19 @@ class TimerDriver:
             text = text_of(error).removeprefix(f"handler {words[0]!r} failed: ")
             text = printable(text[:ERROR_LENGTH_MAX]) or type(error).__name__
             self._fire([[*words[:3], text, *words[4:]]])
-            if self._loop.time() >= self._warn_at:
-                self._warn_at = self._loop.time() + WARN_SECONDS
-                self._host.log_warn(f"{words[0]}[{words[1]!r:.100}] failed, and is kept: {text}")
+            self._log_failure(words, answer, text)
         elif answer.value != 1:
             self._is_stuck = True
         self._unanswered -= 1
         if not self._unanswered:
             pause, self._is_stuck = RETRY_SECONDS * self._is_stuck, False
             self._check_in(pause if self._leads else None)
+
+    def _log_failure(self, words: Words, answer: Future, text: str) -> None:
+        field, key = words[:2]
+        # At old levels, a timer's call does not name its write.
+        name = f"{field.partition('.')[0]}.{words[4]}" if len(words) > 4 else field
+        if self._loop.time() >= self._quiet_until.get(name, 0.0):
+            self._quiet_until[name] = self._loop.time() + QUIET_SECONDS
+            message = "%s failed, and its timer %s[%.100r] is kept: %s"
+            log_failed_call(logger, answer, message, name, field, key, text)

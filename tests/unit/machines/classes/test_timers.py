@@ -193,7 +193,7 @@ def test_a_failing_timer_is_undone_kept_and_retried(
     cluster.pass_time(10 + 1 + 2 + 4 + 1)
     timer = desk.waiting()["k"]
     assert (desk.names(), timer.failures, timer.error) == (["fine"], 4, error)
-    assert f"desk.timers['k'] failed, and is kept: {error}" in caplog.text
+    assert f"desk.timers['k'] is kept: {error}" in caplog.text
     desk.set_broken(False)
     cluster.pass_time(8)
     assert (desk.names(), desk.waiting()) == (["fine", name], {})
