@@ -32,7 +32,7 @@ from pyraft_fast.errors import StorageError, fatal_errors
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.node import RaftNode
 from tests import SHIPPED_SIZES
-from tests.sim import seats
+from tests.sim import retries, seats
 from tests.sim.disk import FakeDisk, Trap
 from tests.sim.hosts import Program
 from tests.sim.ledgers import RELEASES
@@ -425,7 +425,9 @@ class Machine:
         features, classes = self.simulation.shape.features, [*self.simulation.classes]
         classes += [RELEASES[self.program % 2]] if "machines" in features else []
         classes += [seats.RELEASES[self.release]] if "migrations" in features else []
-        return Program(self, worker=new_worker(self.program), machines=classes, **flags)
+        handlers = [retries.stamp] if "retrying" in features else []
+        worker = new_worker(self.program)
+        return Program(self, worker=worker, machines=classes, handlers=handlers, **flags)
 
     def _begin(self) -> None:
         assert self.serving is not None

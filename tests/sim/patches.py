@@ -36,7 +36,7 @@ from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
 from pyraft_fast.errors import ClusterDown
 from tests import IS_COMPILED, SHIPPED_SIZES
-from tests.sim import checks, seats, znodes
+from tests.sim import checks, retries, seats, znodes
 from tests.sim.loop import Process
 from tests.sim.shape import Shape
 from tests.support.thresholds import draw_thresholds
@@ -103,6 +103,8 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
             yield thresholds, name, value
     if "migrations" in shape.features:
         yield from seats.small_steps()
+    if "retrying" in shape.features:
+        yield from retries.seeded(simulation.seed)
     if "zookeeper" in shape.features:
         yield from znodes.without_threads()
     yield from (
