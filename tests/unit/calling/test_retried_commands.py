@@ -12,7 +12,7 @@ from pyraft_fast import Node, raft
 from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
-from tests.unit.calling.test_retrying import lose_answers
+from tests.unit.calling.lost_answers import lose_answers
 from tests.unit.client.ways import second_worker
 
 

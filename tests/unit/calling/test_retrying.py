@@ -7,7 +7,7 @@ import contextlib
 import os
 import signal
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import timedelta
@@ -29,6 +29,7 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
+from tests.unit.calling.lost_answers import change_writes, lose_answers
 from tests.unit.client.raising import Overdrawn, Raiser
 from tests.unit.server.fake import eventually
 
@@ -69,26 +70,6 @@ class Counter(Machine):
 def cluster() -> Iterator[Cluster]:
     with Cluster(Counter, Raiser) as made:
         yield made
-
-
-def change_writes(node: Node, change: Callable[[Future], Any]) -> None:
-    """Replace the answers to writes, once they have taken effect."""
-    submit = node.engine.submit_here
-
-    def changed(words: Any, *options: Any) -> Future:
-        answer = submit(words, *options)
-        if words[0] != "RAFT.ONCE":
-            return answer
-        other = Future(words)
-        other.follow(answer, lambda _: change(answer))
-        return other
-
-    node.engine.submit_here = changed  # type: ignore[method-assign]
-
-
-def lose_answers(node: Node, count: int) -> None:
-    losses = [Uncertain("the leader has gone")] * count
-    change_writes(node, lambda answer: losses.pop() if losses else answer.value)
 
 
 def test_a_write_whose_answers_are_lost_takes_effect_once(cluster: Cluster) -> None:
