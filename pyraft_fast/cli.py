@@ -122,7 +122,6 @@ def run_node(argv: Sequence[str]) -> int:
 
         return launch(argv, args)
     node = node_of(args)
-    gc.collect()
     gc.freeze()  # startup objects live forever, and commands create no cycles
     try:
         return node.run()

@@ -107,7 +107,7 @@ class ParallelBuild(build_ext):
         digest = hashlib.sha256(repr((sys.version, version("mypy"), flags)).encode())
         paths = [source, *_headers_of(source)]
         if options.MYPYC_HEADERS in arguments["include_dirs"]:  # they describe all its modules
-            paths += sorted(glob(f"{options.MYPYC_HEADERS}/*.h"))
+            paths += [options.MYPYC_SHORTCUTS, *sorted(glob(f"{options.MYPYC_HEADERS}/*.h"))]
         for path in paths:
             digest.update(Path(path).read_bytes())
         return digest.hexdigest()

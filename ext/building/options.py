@@ -20,6 +20,7 @@ OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))  # checko
 JOBS = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 HEADERS = sorted(glob("ext/*/*.h"))
 COMMON_HEADER = "ext/include/old_glibc.h"  # the compiler puts it in front of every file
+MYPYC_SHORTCUTS = "ext/include/list_items.h"
 MYPYC_HEADERS = "build/pyraft_fast/_native"
 # Code that was Python mostly calls the interpreter. These passes of GCC find little to improve in
 # it, and take a third of its compile time.

@@ -129,6 +129,8 @@ def _with_mypyc(sources: list[str]) -> list[Extension]:
             *extension.extra_compile_args,
             *options.compiler_flags(),
             *options.python_code_flags(),
+            "-include",
+            options.MYPYC_SHORTCUTS,
         ]
         extension.include_dirs.append(options.MYPYC_HEADERS)
     return extensions

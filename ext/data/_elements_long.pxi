@@ -44,14 +44,15 @@ def long_push(self, value, /):
 
 
 @cython.binding(True)
-def long_appendleft(self, value, /):
-    """Put an element in front."""
+def long_push_first(self, value, /):
+    """Put an element in front; returns how many there are."""
     cdef Middle middle = self.middle
     middle.changes += 1
     middle.front.appendleft(value)
     middle.inner += 1
     if deque_length(middle.front) >= 2 * middle.block_size:
         self.pack_first()
+    return middle.inner + deque_length(self)
 
 
 @cython.binding(True)

@@ -7,7 +7,7 @@ by name, which lets the simulator replace them.
 
 import os
 
-from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
+from cpython.bytearray cimport PyByteArray_AS_STRING
 from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.exc cimport PyErr_SetFromErrno
 from cpython.object cimport PyObject
@@ -20,6 +20,9 @@ cdef extern from "platform.h":
     const int steady_clock "STEADY_CLOCK", CLOCK_REALTIME, TICK_CLOCK, TIMER_CLOCK
     long long clock_ns(int clock) noexcept nogil
     int open_wakeup() noexcept nogil
+
+cdef extern from "resp_bytes.h":
+    int resp_clear(bytearray out) except -1
 
 cdef extern from "<sys/socket.h>":
     const int MSG_NOSIGNAL
@@ -159,7 +162,7 @@ cpdef Py_ssize_t send_some(int fd, bytearray out) except -1:
     cdef Py_ssize_t size = len(out)
     cdef Py_ssize_t sent = max(send(fd, PyByteArray_AS_STRING(out), size, MSG_NOSIGNAL), 0)
     if sent == size:
-        PyByteArray_Resize(out, 0)
+        resp_clear(out)
     else:
         del out[:sent]
     return sent

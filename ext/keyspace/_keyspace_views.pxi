@@ -7,7 +7,8 @@
 # A view lives for one command, and a key has at most one at a time. `open_view` checks the value
 # and the command's words beforehand, so no method of a view has to fall back on unpacking.
 
-from cpython.list cimport PyList_New, PyList_SET_ITEM
+from cpython.list cimport PyList_Append, PyList_New, PyList_SET_ITEM
+from cpython.type cimport PyType_GenericAlloc
 from libc.string cimport memcmp
 
 cdef extern from "platform.h":
@@ -269,9 +270,15 @@ cdef class PackedHash(PackedView):
     def __iter__(self):
         return iter(self.listed(0, self.count, False, False))
 
-    def flat(self, /):
-        """Each field, followed by its value."""
-        return self.listed(0, self.count, True, False)
+    def flat(self, type kind not None=list, /):
+        """Each field, followed by its value, in a list of this type. No constructor is called."""
+        cdef Cursor at = self.first
+        found = PyType_GenericAlloc(kind, 0)
+        while at < self.end:
+            PyList_Append(found, decoded(at))
+            PyList_Append(found, value_at(after_text(at)))
+            at = after_entry(at, TWO_TEXTS)
+        return found
 
     def values(self, /):
         return self.listed(0, self.count, True, False)[1::2]

@@ -137,6 +137,7 @@ static inline const char *resp_ascii_text(PyObject *text, Py_ssize_t *size) {
 }
 
 enum { RESP_DOUBLES = 16384 }; /* double arrays up to here; Python adds only an eighth */
+enum { RESP_KEPT_BYTES = 4096 }; /* of output, for an idle client */
 enum { RESP_SPARE_BYTES = 64 }; /* so that a few short replies share one allocation */
 
 /* Set the length of a bytearray within its memory. Python keeps a zero behind the contents. */
@@ -169,6 +170,15 @@ static inline char *resp_extend(PyObject *array, Py_ssize_t size) {
         return resp_reallocate(array, size);
     resp_set_length(array, old + size);
     return inside->ob_start + old;
+}
+
+/* Empty a bytearray. A small one keeps its memory, which the next reply would ask for again. */
+static inline int resp_clear(PyObject *array) {
+    PyByteArrayObject *inside = (PyByteArrayObject *)array;
+    if (inside->ob_exports || inside->ob_alloc > RESP_KEPT_BYTES || !PyByteArray_GET_SIZE(array))
+        return PyByteArray_Resize(array, 0);
+    resp_set_length(array, 0);
+    return 0;
 }
 
 static inline int resp_is_space(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }

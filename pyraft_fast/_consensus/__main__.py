@@ -63,7 +63,6 @@ class ConsensusProcess:
     async def run(self) -> None:
         """Run until the serving process asks us to stop, or dies."""
         await self._connect()
-        gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         self._spawn(collect_garbage())

@@ -14,6 +14,7 @@ serving side and the command tables.
 
 from __future__ import annotations
 
+import gc
 import os
 import runpy
 import sys
@@ -21,10 +22,12 @@ from importlib.machinery import ModuleSpec
 from importlib.util import module_from_spec
 
 PATH_VARIABLE = "PYRAFT_FAST_PATH"
+IMPORT_GC_THRESHOLD = 100_000  # imports create many objects, and hardly any garbage
 
 
 def main() -> None:
     """Arrange sys.path, place the package, run the module named by the first argument."""
+    gc.set_threshold(IMPORT_GC_THRESHOLD)
     here = os.path.dirname(os.path.abspath(__file__))
     own = {here, os.path.realpath(here)}
     sys.path[:] = [p for p in sys.path if os.path.isabs(p) and p not in own]

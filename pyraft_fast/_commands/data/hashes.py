@@ -180,13 +180,12 @@ def do_hmget(context: Context, words: Words) -> list[object]:
 @COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
 def do_hgetall(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
+    if not isinstance(fields, dict):
+        return fields.flat(_FLAT_MAP)
     reply: list[Any] = _new_list(_FLAT_MAP)  # its constructor would run in the interpreter
-    if isinstance(fields, dict):
-        for field, value in fields.items():
-            reply.append(field)
-            reply.append(value)
-    else:
-        reply.extend(fields.flat())
+    for field, value in fields.items():
+        reply.append(field)
+        reply.append(value)
     return reply
 
 

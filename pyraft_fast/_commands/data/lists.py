@@ -47,6 +47,9 @@ from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 COMMANDS: Final = Commands("list")
 
 _pop = deque.pop
+# mypyc looks an imported name up at each use.
+_REDIS_LIST: Final[type] = RedisList
+_LONG_LIST: Final[type] = LongList
 
 
 def _list(value: Any) -> Any:
@@ -58,7 +61,8 @@ def _list(value: Any) -> Any:
 
 def _quick(store: Store, key: Key, value: Any) -> Any:
     """The fetched value of a write. A plain list becomes a RedisList, unless a handler holds it."""
-    if value is None or type(value) is RedisList or type(value) is LongList:
+    is_deque = type(value) is _REDIS_LIST or type(value) is _LONG_LIST
+    if is_deque or value is None:
         return value
     if type(value) is list and not store.tracker.holds(value):
         value = RedisList(value)
@@ -70,7 +74,7 @@ def _quick(store: Store, key: Key, value: Any) -> Any:
 def _length_after_push(store: Store, key: Key, value: Any) -> int:
     """Return a list's length, and pack its middle if it has become long."""
     length = len(value)
-    is_long = type(value) is RedisList and length >= thresholds.long_list_min
+    is_long = type(value) is _REDIS_LIST and length >= thresholds.long_list_min
     if is_long and not store.tracker.holds(value):
         store.data.keep(key, LongList(value))
     return length
@@ -84,7 +88,7 @@ def _editable(store: Store, key: Key) -> Any:
 def _made(store: Store, words: Words) -> Any:
     """The list that is about to get the words, or a view of it. A missing key is created."""
     key = words[1]
-    value = _quick(store, key, store.edit(key, words, RedisList))
+    value = _quick(store, key, store.edit(key, words, _REDIS_LIST))
     if value is None:
         value = RedisList()
         store.data.create(key, value)
@@ -129,6 +133,8 @@ def do_lpush(context: Context, words: Words) -> int:
     store = context.store
     key = words[1]
     value = _made(store, words)
+    if type(value) is LongList and len(words) == 3:
+        return value.push_first(words[2])
     if type(value) is list:
         value[:0] = reversed(words[2:])
     elif len(words) == 3:

@@ -23,11 +23,11 @@ from pyraft_fast._native._elements import (
     ListIterator,
     Middle,
     between,
-    long_appendleft,
     long_length,
     long_pop,
     long_popleft,
     long_push,
+    long_push_first,
     places_of,
 )
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked
@@ -69,7 +69,7 @@ class LongList(RedisList):
 
     __len__ = long_length
     push_last = long_push  # appends an element and returns the new length
-    appendleft = long_appendleft
+    push_first = long_push_first
     popleft = long_popleft
     pop = long_pop  # type: ignore[assignment]  # a parameter has no name there
 
@@ -99,20 +99,24 @@ class LongList(RedisList):
         if _size(self) >= 2 * self.middle.block_size:
             self.pack_last()
 
+    def appendleft(self, value: object) -> None:
+        """Put an element in front."""
+        self.push_first(value)
+
     def pack_first(self) -> None:
         """Pack the last elements of `front` into a block."""
         middle = self.middle
         front = middle.front
-        items = list(islice(front, len(front) - middle.block_size, None))
-        for _ in items:
-            front.pop()
-        middle.blocks.appendleft(packed_list(items))
+        items = list(front)
+        front.clear()
+        front.extend(items[: -middle.block_size])
+        middle.blocks.appendleft(packed_list(items[-middle.block_size :]))
         middle.sizes.appendleft(middle.block_size)
 
     def extendleft(self, iterable: Iterable[object]) -> None:
         """Prepend the elements of `iterable` one by one, as a deque does."""
         for value in in_order(iterable):
-            self.appendleft(value)
+            self.push_first(value)
 
     def open_first(self) -> bool:
         """Refill the empty `front` from the first block. Returns False if there are no blocks."""

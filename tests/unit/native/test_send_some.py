@@ -31,3 +31,13 @@ def test_a_closed_socket_takes_nothing():
     with ours:
         out = bytearray(b"+OK\r\n")
         assert (send_some(ours.fileno(), out), out) == (0, b"+OK\r\n")
+
+
+def test_only_a_small_buffer_keeps_its_memory():
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        small, large = bytearray(1000), bytearray(6000)
+        for out in (small, large):
+            send_some(ours.fileno(), out)
+        assert small == large == b""
+        assert large.__alloc__() < 1000 <= small.__alloc__()
