@@ -1,7 +1,7 @@
 """Tells the other nodes of a machine's command that runs for long, or has crashed its process.
 
 The serving process cannot do that itself, since the write may keep the GIL. If this node is lost,
-the next leader then knows which call to distrust; see `_server.stage.suspects`.
+the next leader then knows which call to distrust; see `_server.time_limits.suspects`.
 """
 
 from __future__ import annotations

@@ -327,7 +327,7 @@ class ConsensusNode:
     def _handle_as_member(self, driver: Driver, message: pipe.ToConsensus) -> None:
         control = self._control
         match message:
-            case pipe.Uncomputed() | pipe.Computed():
+            case pipe.BatchToExecute() | pipe.ExecutedBatch():
                 driver.intake.pass_on(proposal_of(message))
             case pipe.Propose(start, batch, count, payload):
                 driver.intake.propose(start, batch, count, payload)

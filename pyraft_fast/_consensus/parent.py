@@ -131,7 +131,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() <= PENDING_BYTES_MAX:
             fields = one.incarnation, one.start, one.batch, one.count, one.code, one.payload
-            self.send(pipe.Uncomputed(*fields, one.traces))
+            self.send(pipe.BatchToExecute(*fields, one.traces))
 
     def want_snapshot(self) -> None:
         """Request a new snapshot."""
@@ -178,10 +178,10 @@ class ParentPipe(asyncio.BufferedProtocol):
             sys.stderr.write(f"pyraft-fast: {text}\n")  # the pipe is full
 
 
-def proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:
+def proposal_of(one: pipe.BatchToExecute | pipe.ExecutedBatch) -> Proposal:
     """The batch in a message, on its way to or from the stage."""
     proposal = new_proposal(one.incarnation, one.start, one.batch, one.count, one.payload)
-    if isinstance(one, pipe.Computed):
+    if isinstance(one, pipe.ExecutedBatch):
         proposal.time_ms = one.time_ms
     else:
         proposal.code, proposal.traces = one.code, one.traces

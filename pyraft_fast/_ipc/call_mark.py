@@ -16,7 +16,7 @@ from pyraft_fast._native._system import MARK_BYTES, CallMark
 
 KIND: Final = "running"
 PREFIX: Final = packb([KIND, 0, 0])[:-1]
-GUILTY_KIND: Final = "guilty"  # the note with the verdicts of `_server.stage.suspects`
+GUILTY_KIND: Final = "guilty"  # the note with the verdicts of `_server.time_limits.suspects`
 GUILTY_PREFIX: Final = packb([GUILTY_KIND, 0, 0])[:-1]
 
 Memory: TypeAlias = mmap.mmap | bytearray

@@ -56,7 +56,7 @@ class Propose(ToConsensus):
     payload: bytes
 
 
-class Uncomputed(ToConsensus):
+class BatchToExecute(ToConsensus):
     """A batch on its way to the leader's stage, through the pipes of both nodes.
 
     `code` stands for the types of its calls to machines, and is never 0. `traces` is empty, or
@@ -72,7 +72,7 @@ class Uncomputed(ToConsensus):
     traces: bytes = b""
 
 
-class Computed(ToConsensus):
+class ExecutedBatch(ToConsensus):
     """Any node's batch, as it leaves the stage. It is stamped `time_ms`, if that is possible."""
 
     incarnation: Unsigned
@@ -269,8 +269,8 @@ _TYPES: Final[dict[int, type[Message]]] = {
     12: ClockUpdate,
     13: Leave,
     14: HasWaiters,
-    15: Uncomputed,
-    16: Computed,
+    15: BatchToExecute,
+    16: ExecutedBatch,
     20: EntriesRequest,
     33: Ready,
     34: RoleStatus,
@@ -286,7 +286,7 @@ _PREFIX_BYTES: Final = PREFIX.size
 _unpack_prefix: Final = PREFIX.unpack_from
 # These are frequent, and have no text, for which we would need our own decoder.
 _DECODERS: Final[dict[int, Callable[[memoryview], Any]]] = {
-    _NUMBERS[kind]: msgpack.Decoder(kind).decode for kind in (Uncomputed, Computed)
+    _NUMBERS[kind]: msgpack.Decoder(kind).decode for kind in (BatchToExecute, ExecutedBatch)
 }
 
 

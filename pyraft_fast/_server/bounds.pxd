@@ -1,7 +1,7 @@
 cdef class Bounds:
     cdef public Py_ssize_t batch_bytes_soft
     cdef public Py_ssize_t batch_commands_max
-    cdef public Py_ssize_t batch_reads_max  # of one origin
+    cdef public Py_ssize_t batch_reads_max  # of one requester
     cdef public Py_ssize_t due_bytes_max  # expected reply bytes at which writes must wait
     cdef public Py_ssize_t input_bytes_max
     cdef public Py_ssize_t output_bytes_max

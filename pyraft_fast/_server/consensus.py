@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch, Ready, RoleStatus
 
 
 @dataclass(slots=True)
@@ -21,9 +21,9 @@ class ConsensusEvents:
     fatal: Callable[[int, str], None]
     records: Callable[[], None]
     ended: Callable[[str], None]  # the process is gone; the text says how
-    digests: Callable[[str, bytes], None]  # a note from another node
+    peer_message: Callable[[str, bytes], None]  # a note from another node
     snapshot: Callable[[], None]  # consensus needs a new snapshot
-    compute: Callable[[Uncomputed], None]  # a batch for the stage
+    compute: Callable[[BatchToExecute], None]  # a batch for the stage
 
 
 @dataclass(slots=True)
@@ -66,7 +66,7 @@ class Consensus(ProposalSink, Protocol):
     def pid(self) -> int:
         """Its process id."""
 
-    def pass_on(self, *batches: Uncomputed | Computed) -> None:
+    def pass_on(self, *batches: BatchToExecute | ExecutedBatch) -> None:
         """Send batches to the leader's stage, or from this node's stage to the log."""
 
     def read(self, context: int, by_lease: bool) -> None:
@@ -100,7 +100,7 @@ class Consensus(ProposalSink, Protocol):
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         """Ask for a membership change, a transfer, the status, or to leave the other nodes."""
 
-    def digests(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes) -> None:
         """Send a note to node `nid`, or to all others if it is "". It may be lost."""
 
     def shutdown(self) -> None:

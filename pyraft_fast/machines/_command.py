@@ -59,7 +59,7 @@ class MachineCommand:
             code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
             for spelling in self.usual_spellings():
                 self._executor.writes[spelling] = self._switch.find
-                self._executor.codes[spelling] = code
+                self._executor.schema_checksums[spelling] = code
         if any(form.traits.has_secrets for method in methods.values() for form in method.forms):
             self._executor.secrets[name] = self._is_secret
         earlier = {version: self._handler(version) for version in methods}

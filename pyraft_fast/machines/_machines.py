@@ -123,7 +123,7 @@ class Machines:
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         releases = lineage.releases.values()
-        self._executor.codes[COMPUTED_STEP] = 0
+        self._executor.schema_checksums[COMPUTED_STEP] = 0
         for release in releases:
             self._executor.timer_writes.update(
                 timer.name for timer in release.shape.timers.values()

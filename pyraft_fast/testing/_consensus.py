@@ -9,7 +9,7 @@ from random import Random
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb
-from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch, Ready, RoleStatus
 from pyraft_fast._ipc.readiness import CANDIDACY_PREFIX, KEEP_LEAD, PREFIX
 from pyraft_fast._ipc.system import SEED_BYTES
 from pyraft_fast._native import _entry
@@ -123,13 +123,13 @@ class InMemoryConsensus:
         self.post(events.ready, ready)
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        self.pass_on(Computed(self._number, start, batch, count, 0, payload))
+        self.pass_on(ExecutedBatch(self._number, start, batch, count, 0, payload))
         return False
 
-    def pass_on(self, *batches: Uncomputed | Computed) -> None:
+    def pass_on(self, *batches: BatchToExecute | ExecutedBatch) -> None:
         group = self._group
         for batch in batches:
-            if isinstance(batch, Uncomputed):
+            if isinstance(batch, BatchToExecute):
                 self.post(group.members[group.leader].events.compute, batch)
             elif self._number not in group.cut:
                 session = batch.incarnation, batch.start, batch.batch
@@ -161,13 +161,13 @@ class InMemoryConsensus:
     def sleep(self) -> bool:
         return not self._ring
 
-    def digests(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes) -> None:
         """Notes reach cut nodes too, so that a test can add a handler while some are cut."""
         if note.startswith(ABOUT_LEADING):
             return
         for number, member in self._group.members.items():
             if number != self._number and nid in ("", str(number)):
-                self.post(member.events.digests, str(self._number), note)
+                self.post(member.events.peer_message, str(self._number), note)
 
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         try:

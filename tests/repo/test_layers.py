@@ -85,13 +85,15 @@ LAYERS: dict[str, set[str]] = {
     | {"_legacy"},
 }
 
-# Within these packages, a folder or module imports only those before it.
+# Within these packages, a folder or module imports only those before it. Three modules of
+# `machine_writes` have places of their own, because the proposer and the applier are built on them.
 ORDERS = {
     "machines": "_values _state _indexes _classes _execution _feed _versions",
     "_server": (
         "host callbacks serving_loop deferred_call bounds consensus state link upgrades sharding "
-        "dispatch writes digests reads memory apply snapshots cluster repair stage shard clients "
-        "process"
+        "dispatch machine_writes.routing writes digests reads memory machine_writes.change_set "
+        "machine_writes.apply apply snapshots cluster repair time_limits machine_writes shard "
+        "clients process"
     ),
 }
 
@@ -126,7 +128,8 @@ CORE_STDLIB = {
 }  # fmt: skip
 
 
-ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "stage", "writes"}
+ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "writes"}
+ON_A_SYSTEM |= {"machine_writes", "time_limits"}
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
 
@@ -187,7 +190,8 @@ def test_each_folder_imports_only_those_before_it(package: str) -> None:
 
     def rank(module: str) -> int:
         """Modules that are not listed come last."""
-        name = f"{module}.".split(".")[1]
+        path = module.partition(".")[2]
+        name = path if path in order else path.partition(".")[0]
         return order.index(name) if name in order else len(order)
 
     wrong = [

@@ -6,8 +6,8 @@ from typing import Final
 
 from tests.sim.bug import Bug, bug
 
-_FITS: Final = "_server.apply.results:Results.fits"
-_STAGE: Final = "_server.stage.stage:Stage."
+_FITS: Final = "_server.machine_writes.apply:Results.fits"
+_STAGE: Final = "_server.machine_writes.driver:Stage."
 _KINDS: Final = ("machines",)
 
 MACHINES: Final[list[Bug]] = [
@@ -62,7 +62,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "refused-call-counts",
         "calls build on one that its transaction has not run",
-        ("_server.apply.results:Results.end", "outdate(self._store)", "pass"),
+        ("_server.machine_writes.apply:Results.end", "outdate(self._store)", "pass"),
         (f"{_STAGE}_start", " or staged.has_watched_call", ""),
     ),
     bug(
@@ -83,12 +83,12 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "session-set-back",
         "a change set uses up a number that its session has passed",
-        ("_server.apply.change_set:ChangeSet.has_new_numbers", "return False", "pass"),
+        ("_server.machine_writes.change_set:ChangeSet.has_new_numbers", "return False", "pass"),
     ),
     bug(
         "half-a-change-set",
         "a change set takes effect although one of its batches has been applied",
-        ("_server.apply.sessions:Sessions.judge_all", "!= FRESH", "in (GAP, STALE)"),
+        ("_server.writes.sessions:Sessions.judge_all", "!= FRESH", "in (GAP, STALE)"),
     ),
     bug(
         "hung-write-runs-again",

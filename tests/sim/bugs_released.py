@@ -9,7 +9,7 @@ import tests.sim.bug
 from tests.sim.bug import Bug
 
 bug = partial(tests.sim.bug.bug, has_features=True)
-SUPERVISOR: Final = "_server.stage.call_supervisor:CallSupervisor"
+SUPERVISOR: Final = "_server.time_limits.call_supervisor:CallSupervisor"
 
 RELEASED: Final[list[Bug]] = [
     bug(
@@ -135,7 +135,7 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "read-crash-travels",
         "a read that has crashed its node runs unguarded on the next",
-        ("_server.stage.read_suspects:ReadSuspects.report", "call.has_crashed", "False"),
+        ("_server.time_limits.read_suspects:ReadSuspects.report", "call.has_crashed", "False"),
         seeds=45,
     ),
     bug(
@@ -147,7 +147,7 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "slow-timers-hold-all",
         "all due timers run before any other write",
-        ("_server.stage.stage:Stage._run_calls", "staged.skips_timers and", "False and"),
+        ("_server.machine_writes.driver:Stage._run_calls", "staged.skips_timers and", "False and"),
         seeds=8,
     ),
     bug(

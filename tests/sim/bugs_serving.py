@@ -9,7 +9,7 @@ from tests.sim.bug import SERVICE, Bug, bug
 _APPLIER: Final = "_server.apply.applier:Applier."
 _PROPOSER: Final = "_server.writes.propose:Proposer."
 _GATE: Final = "_server.reads.queue:ReadQueue."
-_JUDGE: Final = "_server.apply.sessions:Sessions.judge"
+_JUDGE: Final = "_server.writes.sessions:Sessions.judge"
 _OWN: Final = (
     f"{_APPLIER}_own",
     "start == self._proposer.start",

@@ -26,11 +26,11 @@ from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.link import requests
+from pyraft_fast._server.machine_writes import driver as stage
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.shard import shard
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots import snapshot as serving_snapshot
-from pyraft_fast._server.stage import stage
 from pyraft_fast._server.writes import flow, propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot

@@ -17,9 +17,9 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.call_watch import POLL_SECONDS
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.stage.stage import BATCH_SLICE_SECONDS
-from pyraft_fast._server.stage.suspects import TIMER_FOR
-from pyraft_fast._server.stage.takeover import WARY_SECONDS
+from pyraft_fast._server.machine_writes.driver import BATCH_SLICE_SECONDS
+from pyraft_fast._server.time_limits.suspects import TIMER_FOR
+from pyraft_fast._server.time_limits.takeover import WARY_SECONDS
 from pyraft_fast._tools.console import status
 from pyraft_fast.future import Future
 from tests.sim.office import Office

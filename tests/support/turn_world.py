@@ -26,7 +26,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.transactions import Transaction, discard
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode, Rounds, read_group
 from pyraft_fast._server.link.members import NOBODY
 from pyraft_fast._server.reads.queue import ReadQueue
@@ -156,7 +156,7 @@ class PlayedQueue(ReadQueue):
         return False
 
 
-class Caller(Origin):
+class Caller(Requester):
     """The origin of in-process calls."""
 
     def __init__(self, world: World) -> None:
@@ -311,7 +311,7 @@ class World:
 
     def hold(self, receiver: Any, out: bytearray, nbytes: int) -> bool:
         if self.holding and len(self.on_hold) >= ON_HOLD_MAX:
-            receiver.lapse(Uncertain("too much is on hold"))
+            receiver.drop_replies(Uncertain("too much is on hold"))
         elif self.holding:
             self.on_hold.append((receiver, out))
         return self.holding
@@ -384,7 +384,7 @@ class World:
         due, self.due[:] = list(self.due), []
         for function in due:
             function()
-        if self.rounds.open.origins:
+        if self.rounds.open.requesters:
             self.asked.append(self.rounds.open)
             self.rounds.open = self.new_group()
 
@@ -428,7 +428,7 @@ class World:
     def settle(self) -> None:
         senders_to_flush, self.senders_to_flush[:] = list(self.senders_to_flush), []
         for origin in senders_to_flush:
-            origin.settle()
+            origin.flush_replies()
 
     def calls(self, commands: list[Any]) -> None:
         for target, words in commands:
@@ -539,5 +539,5 @@ class World:
             ),
             "open": (proposer.open.born, len(proposer.open.commands), len(proposer.open.ops)),
             "applier": (applier.index, applier.position, applier.commands, applier.log_bytes),
-            "group": (self.rounds.open.count, len(self.rounds.open.origins)),
+            "group": (self.rounds.open.count, len(self.rounds.open.requesters)),
         }

@@ -2,7 +2,7 @@ from pyraft_fast._commands.state.results cimport LoggedResult, Result
 
 
 cdef class Executor:
-    cdef readonly dict codes, secrets
+    cdef readonly dict schema_checksums, secrets
     cdef readonly set timer_writes, idle
     cdef public object timer_round, dry_run, run_read, watch_read
 

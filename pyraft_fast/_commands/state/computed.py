@@ -64,7 +64,7 @@ class ResultHeader(NamedTuple):
 
 
 class Delegation(NamedTuple):
-    """A batch that the leader leaves to a node with newer code; see `pipe.Uncomputed`."""
+    """A batch that the leader leaves to a node with newer code; see `pipe.BatchToExecute`."""
 
     nid: str
     incarnation: int
@@ -127,7 +127,7 @@ class Executor:
 
     def __init__(self) -> None:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.
-        self.codes: dict[str, int] = {}
+        self.schema_checksums: dict[str, int] = {}
         # For each command with secrets among its parameters, whether the word at a position is one.
         self.secrets: dict[str, Callable[[int], bool]] = {}
         self.timer_writes: set[str] = set()  # the hidden ones that run timers

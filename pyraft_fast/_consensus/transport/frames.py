@@ -134,9 +134,9 @@ class Forward(Struct):
     batch: Annotated[int, Meta(ge=0, lt=2**48)]
     count: Annotated[int, Meta(ge=0, lt=2**32)]
     crc: Unsigned
-    code: Offset = 0  # see `pipe.Uncomputed`
-    time_ms: Offset = 0  # see `pipe.Computed`
-    traces: bytes = b""  # see `pipe.Uncomputed`
+    code: Offset = 0  # see `pipe.BatchToExecute`
+    time_ms: Offset = 0  # see `pipe.ExecutedBatch`
+    traces: bytes = b""  # see `pipe.BatchToExecute`
 
 
 class FetchHeader(Struct):

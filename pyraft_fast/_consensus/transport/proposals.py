@@ -17,9 +17,9 @@ class Proposal:
     batch: int
     count: int
     payload: bytes
-    code: int  # 0, unless it has to pass the leader's stage; see `pipe.Uncomputed`
+    code: int  # 0, unless it has to pass the leader's stage; see `pipe.BatchToExecute`
     time_ms: int  # 0, unless the stage has chosen its time
-    traces: bytes  # see `pipe.Uncomputed`
+    traces: bytes  # see `pipe.BatchToExecute`
 
 
 def new_proposal(incarnation: int, start: int, batch: int, count: int, payload: bytes) -> Proposal:

@@ -4,12 +4,12 @@ from pyraft_fast._commands.envelope cimport inner_name, is_wrapped
 from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._entry cimport Header, header
 from pyraft_fast._native._entry_level cimport begin_entry, end_entry
-from pyraft_fast._server.apply.change_set cimport ChangeSet
-from pyraft_fast._server.apply.results cimport Results
-from pyraft_fast._server.apply.sessions cimport Sessions
+from pyraft_fast._server.machine_writes.change_set cimport ChangeSet
+from pyraft_fast._server.machine_writes.apply cimport Results
+from pyraft_fast._server.writes.sessions cimport Sessions
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.writes.batches cimport PiggybackedRead
 from pyraft_fast._server.writes.propose cimport Proposer
@@ -64,38 +64,38 @@ cdef class Applier:
     @cython.locals(head=Header)
     cpdef record(self, record)
     @cython.locals(count=cython.longlong, change_set=ChangeSet)
-    cdef _take(self, Header head, record)
+    cdef _apply_commands(self, Header head, record)
     @cython.locals(kind=int)
-    cdef _other(self, Header head, record)
+    cdef _apply_control_record(self, Header head, record)
     cdef _check_next(self, Header head)
     cdef _advance(self, Header head)
     @cython.locals(every=cython.ulonglong)
     cdef _begin_digest(self, unsigned long long index)
     @cython.locals(is_checked=bint)
-    cdef _moved(self, Header head)
+    cdef _finish_entry(self, Header head)
     @cython.locals(
         done=Py_ssize_t, decoded=Py_ssize_t, count=Py_ssize_t, answered=Py_ssize_t, ops=list
     )
-    cdef _apply_set(self, ChangeSet change_set, batches, source, dict known)
+    cdef _apply_change_set(self, ChangeSet change_set, batches, source, dict known)
     @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list, ops=list)
     cdef _execute(self, Header head, source, dict known)
     @cython.locals(elsewhere=dict)
     cdef prefetch(self, list commands, store)
     cdef _apply(self, list commands, Py_ssize_t done, dict known)
-    @cython.locals(position=Py_ssize_t, total=Py_ssize_t, origin=Origin, read=PiggybackedRead)
+    @cython.locals(position=Py_ssize_t, total=Py_ssize_t, requester=Requester, read=PiggybackedRead)
     cdef Py_ssize_t _answer(
         self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known,
         ChangeSet change_set
     ) except -1
-    cdef _take_answer(self, ChangeSet change_set, words)
+    cdef _answer_from_change_set(self, ChangeSet change_set, words)
     @cython.locals(is_own=bint)
     cdef list _own(
         self, unsigned long long incarnation, unsigned long long start, unsigned long long batch
     )
     cdef _command_of(self, dict known, target, words)
     @cython.locals(began=cython.longlong)
-    cdef _run_piggybacked(self, BoundCommand command, words, origin)
+    cdef _run_piggybacked(self, BoundCommand command, words, requester)
     @cython.locals(plain=BoundCommand, stats=CommandStats, began=cython.longlong)
-    cdef _run(self, command, words, origin)
+    cdef _run(self, command, words, requester)
     @cython.locals(command=BoundCommand)
     cdef CommandStats _stats_inside(self, wrapped)

@@ -4,14 +4,14 @@ from pyraft_fast._commands.gate cimport Caller, Gate
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.clients.window cimport Window
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast.protocol._answers cimport RawReply
 
 cdef Bounds bounds
 
 
-cdef class Call(Origin):
+cdef class Call(Requester):
     cdef public object words, future, value
     cdef public Py_ssize_t target
     cdef public CallQueue calls

@@ -21,7 +21,7 @@ from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.window import Window
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN, Reader
 from pyraft_fast.errors import CommandError, RaftException
@@ -53,11 +53,11 @@ def _size_of(words: Words) -> int:
     return sum([len(word) for word in words if isinstance(word, (str, bytes))])
 
 
-class Call(Origin):
+class Call(Requester):
     """One in-process command and the future of its answer."""
 
     def __init__(self, words: Words, target: int, future: Future) -> None:
-        Origin.__init__(self)
+        Requester.__init__(self)
         self.words = words
         self.target = target
         self.future = future
@@ -98,7 +98,7 @@ class Call(Origin):
     def release(self, answer: object) -> None:
         self.finish(answer)
 
-    def lapse(self, error: RaftException) -> None:
+    def drop_replies(self, error: RaftException) -> None:
         self.finish(error)
 
 
@@ -302,7 +302,7 @@ class CallQueue:
             call.read_mode = reader.read_queue.default
         if not command.write:
             reader.read(call, command, call.words)
-            call.settle()  # a local read is answered already
+            call.flush_replies()  # a local read is answered already
             return
         if command.noop_score < NOOP_SCORE_MIN and command.name in self._idle:
             command.noop_score += 1  # the log shows which writes of machines change nothing

@@ -9,7 +9,7 @@ from pyraft_fast._server.clients.client_state cimport ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
@@ -20,7 +20,7 @@ cdef Py_ssize_t SMALL_OUTPUT_BYTES
 cdef bint _is_plain(value) noexcept
 
 
-cdef class Connection(Origin):
+cdef class Connection(Requester):
     cdef object __weakref__
     cdef public Front front
     cdef readonly object permissions, watching
@@ -74,7 +74,7 @@ cdef class Connection(Origin):
     cdef bint _control(self, dict value, source) except -1
 
 
-cdef class Fanout(Origin):
+cdef class Fanout(Requester):
     cdef public Front front
     cdef public object applier
     cdef public dict listeners

@@ -37,7 +37,7 @@ from pyraft_fast._server.clients.interfaces import Authorizer, WatchKeeper
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.clients.reply_budget import ReplyBudget
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast.errors import (
     ClusterDown,
     HandlerError,
@@ -74,7 +74,7 @@ class Mode(Protocol):
         """Take a command that the gate has admitted."""
 
 
-class Connection(Origin):
+class Connection(Requester):
     """A client; `proto`, `name` and the like are changed by the connection commands."""
 
     def __init__(
@@ -313,7 +313,7 @@ class Connection(Origin):
         """Go on after `pause_writing`. The pause does not count toward any time limit."""
         self.writing_paused = False
         self.counts_from = self.front.loop.time()
-        self.settle()
+        self.flush_replies()
 
     def deliver(self, value: object, source: object) -> None:
         self.answered += 1
@@ -525,7 +525,7 @@ class Connection(Origin):
             self.transport.write(answer)
             self.flush()
 
-    def lapse(self, error: RaftException) -> None:
+    def drop_replies(self, error: RaftException) -> None:
         """Drop unconfirmed output. To the client, the lost connection means UNCERTAIN."""
         self.abort()
 
@@ -581,8 +581,8 @@ class Connection(Origin):
             self.close()
         self.blocked = False
         self.parked = None
-        self.take(value, source)
-        self.settle()
+        self.add_reply(value, source)
+        self.flush_replies()
 
 
 def connections_of(front: Front) -> Mapping[int, Connection]:
@@ -590,7 +590,7 @@ def connections_of(front: Front) -> Mapping[int, Connection]:
     return cast("Mapping[int, Connection]", front.clients)
 
 
-class Fanout(Origin):
+class Fanout(Requester):
     """A `Broadcaster` that collects a channel's messages during a turn and delivers them in one
     piece.
 
@@ -632,6 +632,6 @@ class Fanout(Origin):
     def proceed(self) -> None:
         self.flush()
 
-    def lapse(self, error: RaftException) -> None:
+    def drop_replies(self, error: RaftException) -> None:
         self.listeners = None
         self.out = bytearray()

@@ -17,7 +17,7 @@ from pyraft_fast._server.clients.client_memory import ClientMemory
 from pyraft_fast._server.clients.interfaces import Client, WorkerClient
 from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.reads.reader import Reader
@@ -164,13 +164,13 @@ class Front:
     def halt(self, reason: str) -> None:
         """The node's state may be wrong, so no answer that came from it may leave."""
         error = Uncertain(f"{reason}; the command may have been executed")
-        senders: list[Origin | Client | WorkerClient] = [
+        senders: list[Requester | Client | WorkerClient] = [
             *self.proposer.senders_to_flush,
             *self.clients.values(),
             *self.workers,
         ]
         for sender in senders:
-            sender.lapse(error)
+            sender.drop_replies(error)
 
     def mark_cut_off(self) -> None:
         """Count the node as away, because it has long been without a majority."""

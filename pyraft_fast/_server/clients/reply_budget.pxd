@@ -2,7 +2,7 @@ cimport cython
 
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.writes.propose cimport Proposer
 
 cdef Bounds bounds
@@ -13,9 +13,9 @@ cdef class ReplyBudget:
     cdef Proposer _proposer
     cdef readonly Py_ssize_t due_bytes, unestimated
 
-    cdef bint admits(self, Origin origin, BoundCommand command, words) except -1
+    cdef bint admits(self, Requester origin, BoundCommand command, words) except -1
     @cython.locals(times=Py_ssize_t, reply_bytes=Py_ssize_t)
-    cdef bint _reserve(self, Origin origin, BoundCommand command, words) except -1
+    cdef bint _reserve(self, Requester origin, BoundCommand command, words) except -1
     @cython.locals(command=BoundCommand, words=list, writes=Py_ssize_t, reply_bytes=Py_ssize_t)
-    cdef bint admits_all(self, Origin origin, list commands) except -1
+    cdef bint admits_all(self, Requester origin, list commands) except -1
     cdef Py_ssize_t _reply_bytes(self, BoundCommand command, words) except? -1

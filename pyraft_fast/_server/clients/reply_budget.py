@@ -11,7 +11,7 @@ from typing import Final
 
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import RaftException
@@ -28,7 +28,7 @@ class ReplyBudget:
         self.due_bytes = 0  # estimated reply size of the writes in flight
         self.unestimated = 0  # single-key writes since the last estimate
 
-    def admits(self, origin: Origin, command: BoundCommand, words: list[str]) -> bool:
+    def admits(self, origin: Requester, command: BoundCommand, words: list[str]) -> bool:
         """Whether a write, and the reads queued before it, can join the open batch."""
         if origin.queued_count and origin.queued_count > self._proposer.piggybacks_left(origin):
             return False
@@ -38,7 +38,7 @@ class ReplyBudget:
             or self._reserve(origin, command, words)
         )
 
-    def _reserve(self, origin: Origin, command: BoundCommand, words: list[str]) -> bool:
+    def _reserve(self, origin: Requester, command: BoundCommand, words: list[str]) -> bool:
         """Reserve room for the estimated reply of a write. Returns False if too much is due."""
         times = 1
         if origin.waiting == 0:
@@ -55,7 +55,7 @@ class ReplyBudget:
         self.unestimated = 0
         return True
 
-    def admits_all(self, origin: Origin, commands: list[tuple[BoundCommand, list[str]]]) -> bool:
+    def admits_all(self, origin: Requester, commands: list[tuple[BoundCommand, list[str]]]) -> bool:
         """Whether a transaction can join the open batch, as `admits` decides for one write."""
         writes = reply_bytes = 0
         for command, words in commands:

@@ -19,7 +19,7 @@ from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.connection import Connection, connections_of
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 
 if TYPE_CHECKING:
     from pyraft_fast._server.apply.applier import Applier
@@ -33,7 +33,7 @@ BCAST, OPTIN, OPTOUT, NOLOOP = OPTIONS = "bcast", "optin", "optout", "noloop"
 Words = list[str]
 
 
-class DeferredMessage(Origin):
+class DeferredMessage(Requester):
     """A message that must follow the answer of a transaction, which read before the change."""
 
     def __init__(self, connection: Connection, message: PubSubMessage) -> None:
@@ -118,7 +118,7 @@ class TrackedClient:
             connection.receive(message)
 
 
-class TrackingTable(Origin):
+class TrackingTable(Requester):
     """A node's tracking clients, and the keys that they may have cached. Loop thread only."""
 
     def __init__(self, front: Front, applier: Applier, switched: Callable[[], None]) -> None:

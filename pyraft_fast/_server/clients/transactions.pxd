@@ -5,7 +5,7 @@ from pyraft_fast._server.clients.connection cimport Connection
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
 from pyraft_fast._server.bounds cimport Bounds
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller
 
@@ -14,7 +14,7 @@ cdef Py_ssize_t BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, WORD_BYTES
 cdef object QUEUED, WAIT, Wait
 
 
-cdef class Transaction(Origin):
+cdef class Transaction(Requester):
     cdef public Connection connection
     cdef Front _front
     cdef public long long target

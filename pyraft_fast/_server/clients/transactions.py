@@ -38,7 +38,7 @@ from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.host import Host
 from pyraft_fast.errors import (
     ClusterDown,
@@ -60,14 +60,14 @@ REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
 UNREPORTED: Final = CommandStats()
 
 
-class Transaction(Origin):
+class Transaction(Requester):
     """The commands that a connection has sent since MULTI. From EXEC on it collects their answers.
 
     Each answer is encoded at once, because a handler may return what the next one changes.
     """
 
     def __init__(self, connection: Connection) -> None:
-        self._init_origin()
+        self._init_requester()
         self.connection = connection
         self._front = self.connection.front  # the field has a C type, and the argument does not
         self.read_mode = self.connection.read_mode
@@ -303,7 +303,7 @@ class Transaction(Origin):
             self._instead = error
         if self._watch is not None:
             self.connection.watching.forget(self._watch)
-        Origin.refuse(self, error)
+        Requester.refuse(self, error)
 
     def proceed(self) -> None:
         """Answer EXEC when the last command is answered."""

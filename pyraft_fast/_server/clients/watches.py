@@ -19,8 +19,8 @@ from pyraft_fast._commands.targets import NOWHERE, SYSTEM_TARGET, database_of
 from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.dispatch.table import nowhere
+from pyraft_fast._server.machine_writes.routing import INSIDE_BITS
 from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._server.writes.calls import INSIDE_BITS
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY

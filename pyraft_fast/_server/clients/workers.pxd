@@ -2,7 +2,7 @@ cimport cython
 
 from pyraft_fast._server.clients.calls cimport Call
 from pyraft_fast._server.clients.front cimport Front
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 
 
 cdef class WorkerCall(Call):
@@ -13,7 +13,7 @@ cdef class WorkerCall(Call):
     cpdef answer(self, value)
 
 
-cdef class WorkerConnection(Origin):
+cdef class WorkerConnection(Requester):
     cdef Front _front
     cdef object _submit, _settle, _admits, _transport, _reader
     cdef dict _calls

@@ -33,7 +33,7 @@ from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients.calls import Call, late_answer
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.monitor import show_worker_call
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast.errors import (
     CommandError,
     HandlerError,
@@ -99,7 +99,7 @@ class WorkerCall(Call):
         self.worker.reply_from_any_thread(self, value)
 
 
-class WorkerConnection(Origin):
+class WorkerConnection(Requester):
     """The asyncio protocol of one connection. As an origin, it is settled to send its answers.
 
     `submit` runs a call, and `settle` ends a turn. `admits` checks who is at the other end.
@@ -112,7 +112,7 @@ class WorkerConnection(Origin):
         settle: Callable[[], None],
         admits: Callable[[socket.socket], bool],
     ) -> None:
-        Origin.__init__(self)
+        Requester.__init__(self)
         self._front = front
         self._submit = submit
         self._settle = settle
@@ -251,7 +251,7 @@ class WorkerConnection(Origin):
             self._transport.close()
             self._transport = None
 
-    def lapse(self, error: RaftException) -> None:
+    def drop_replies(self, error: RaftException) -> None:
         """To the worker, the lost connection means that its calls may have run."""
         if self._transport is not None:
             self._transport.abort()

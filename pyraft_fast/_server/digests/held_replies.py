@@ -28,7 +28,7 @@ class ReplyRecipient(Protocol):
     def release(self, answer: Any) -> None:
         """Send the reply."""
 
-    def lapse(self, error: Uncertain) -> None:
+    def drop_replies(self, error: Uncertain) -> None:
         """The reply will never be sent."""
 
 
@@ -74,7 +74,7 @@ class HeldReplies:
         if not self._held and self._agreed() >= due:
             return False
         if self._nbytes + nbytes > OUTPUT_BYTES_MAX:
-            receiver.lapse(Uncertain(LAPSED))
+            receiver.drop_replies(Uncertain(LAPSED))
             return True
         self._nbytes += nbytes
         deadline = self._loop.time() + ANSWER_SECONDS
@@ -109,4 +109,4 @@ class HeldReplies:
     def _lapse_first(self) -> None:
         first = self._held.popleft()
         self._nbytes -= first.nbytes
-        first.receiver.lapse(Uncertain(LAPSED))
+        first.receiver.drop_replies(Uncertain(LAPSED))

@@ -36,8 +36,8 @@ cdef class Stopwatch:
     @cython.locals(is_timed=bint)
     cdef long long begin(self, CommandStats stats) noexcept
     @cython.locals(now=cython.longlong)
-    cdef stop(self, CommandStats stats, long long began, words, origin)
+    cdef stop(self, CommandStats stats, long long began, words, requester)
     @cython.locals(
         took=cython.longlong, is_long=cython.bint, is_one_of_many=cython.bint, is_sample=cython.bint
     )
-    cpdef end(self, CommandStats stats, long long began, long long now, words, origin)
+    cpdef end(self, CommandStats stats, long long began, long long now, words, requester)

@@ -113,7 +113,7 @@ class Stopwatch:
         self.since = 0  # the last tick that was seen
 
     def report(self, slow_ns: int, on_slow: Slow) -> None:
-        """Call `on_slow(took_ns, words, origin)` for each run of at least `slow_ns`."""
+        """Call `on_slow(took_ns, words, requester)` for each run of at least `slow_ns`."""
         self.slow_ns, self.on_slow = slow_ns, on_slow
         self.is_exact = slow_ns < TICK_NS
 
@@ -127,22 +127,24 @@ class Stopwatch:
         stats.rest -= 1
         return monotonic_ns() if is_timed else 0
 
-    def stop(self, stats: CommandStats, began: int, words: Words, origin: object) -> None:
+    def stop(self, stats: CommandStats, began: int, words: Words, requester: object) -> None:
         """The handler has returned. Record its run if that was sampled, or may have been long."""
         now = tick_ns()
         if began or now != self.since:
-            self.end(stats, began, now, words, origin)
+            self.end(stats, began, now, words, requester)
 
-    def run(self, command: Any, subject: object, words: Words, origin: object) -> object:
+    def run(self, command: Any, subject: object, words: Words, requester: object) -> object:
         """Run and time a single handler."""
         stats: CommandStats = command.stats
         self.start()
         began = self.begin(stats)
         value = command.perform(subject, words)
-        self.end(stats, began, tick_ns(), words, origin)
+        self.end(stats, began, tick_ns(), words, requester)
         return value
 
-    def end(self, stats: CommandStats, began: int, now: int, words: Words, origin: object) -> None:
+    def end(
+        self, stats: CommandStats, began: int, now: int, words: Words, requester: object
+    ) -> None:
         """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now
@@ -157,4 +159,4 @@ class Stopwatch:
         elif is_long:
             stats.times.add(took, 1)
         if took >= self.slow_ns and self.on_slow is not None:
-            self.on_slow(took, words, origin)
+            self.on_slow(took, words, requester)

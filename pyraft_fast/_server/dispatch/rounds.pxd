@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 
 
 @cython.final
@@ -9,11 +9,11 @@ cdef class ReadGroup:
     cdef public long long context, asked_ns, clock_ms
     cdef public Py_ssize_t count
     cdef public double deadline
-    cdef public list origins
+    cdef public list requesters
     cdef public bint confirmed
     cdef public object error
 
-    @cython.locals(origin=Origin)
+    @cython.locals(requester=Requester)
     cpdef confirm(self, list senders_to_flush)
 
 
@@ -25,7 +25,7 @@ cdef class Rounds:
     cdef public ReadGroup open
     cdef public object _begin
 
-    cpdef ReadGroup join(self, Origin origin)
+    cpdef ReadGroup join(self, Requester requester)
     cpdef ReadGroup take(self)
 
 
@@ -35,4 +35,4 @@ cdef class ReadMode:
     cdef public ReadGroup at_once
     cdef public Rounds rounds
 
-    cpdef ReadGroup join(self, Origin origin)
+    cpdef ReadGroup join(self, Requester requester)

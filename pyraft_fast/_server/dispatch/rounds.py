@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
@@ -23,29 +23,29 @@ class ReadGroup:
     asked_ns: int
     clock_ms: int
     deadline: float
-    origins: list[Origin]
+    requesters: list[Requester]
     confirmed: bool
     error: RaftException | None
 
-    def confirm(self, senders_to_flush: list[Origin]) -> None:
-        """Wake the origins, so that they run these reads."""
+    def confirm(self, senders_to_flush: list[Requester]) -> None:
+        """Wake the requesters, so that they run these reads."""
         self.confirmed = True
-        for origin in self.origins:
-            if origin.reads.size:
-                origin.wake(senders_to_flush)
-        self.origins.clear()
+        for requester in self.requesters:
+            if requester.reads.size:
+                requester.wake(senders_to_flush)
+        self.requesters.clear()
 
 
 def read_group(level: str, confirmed: bool = False) -> ReadGroup:
     """A group without reads."""
     group = ReadGroup.__new__(ReadGroup)
-    group.level, group.confirmed, group.origins, group.error = level, confirmed, [], None
+    group.level, group.confirmed, group.requesters, group.error = level, confirmed, [], None
     group.context = group.count = group.asked_ns = group.clock_ms = 0
     group.deadline = 0.0
     return group
 
 
-class Barrier(Origin):
+class Barrier(Requester):
     """Waits for a round and reads nothing. `future` gets True, or the error of the round."""
 
     def __init__(self, rounds: Rounds) -> None:
@@ -57,7 +57,7 @@ class Barrier(Origin):
         error = self.reads.at(0)[0].error
         self.future.set(True if error is None else error)
 
-    def lapse(self, error: RaftException) -> None:
+    def drop_replies(self, error: RaftException) -> None:
         self.future.set(error)
 
 
@@ -68,15 +68,15 @@ class Rounds:
         self.open = read_group(name)
         self._begin = begin  # called when the open group gets its first read
 
-    def join(self, origin: Origin) -> ReadGroup:
+    def join(self, requester: Requester) -> ReadGroup:
         """Add a read to the open group, and return that group."""
         group = self.open
-        origins = group.origins
-        if not origins:
+        requesters = group.requesters
+        if not requesters:
             self._begin(group)
-            origins.append(origin)
-        elif origins[-1] is not origin:
-            origins.append(origin)
+            requesters.append(requester)
+        elif requesters[-1] is not requester:
+            requesters.append(requester)
         group.count += 1
         return group
 
@@ -105,9 +105,9 @@ class ReadMode:
         self.at_once = at_once
         self.rounds = rounds
 
-    def join(self, origin: Origin) -> ReadGroup:
-        """The group that a read of `origin` at this moment belongs to."""
+    def join(self, requester: Requester) -> ReadGroup:
+        """The group that a read of `requester` at this moment belongs to."""
         if self.is_current is not None and self.is_current():
             self.at_once.count += 1
             return self.at_once
-        return self.rounds.join(origin)
+        return self.rounds.join(requester)

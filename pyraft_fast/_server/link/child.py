@@ -89,7 +89,7 @@ class ConsensusChild:
         self._proposed_bytes = self._given_bytes
         return False
 
-    def pass_on(self, *batches: pipe.Uncomputed | pipe.Computed) -> None:
+    def pass_on(self, *batches: pipe.BatchToExecute | pipe.ExecutedBatch) -> None:
         self._write(b"".join([pipe.encode(batch) for batch in batches]))
         self._proposed_bytes = self._given_bytes
 
@@ -131,7 +131,7 @@ class ConsensusChild:
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         self._send(REQUESTS[request.name](request_id, *request.fields))
 
-    def digests(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes) -> None:
         if len(self._backlog) < BACKLOG_PARTS_MAX:
             self._send(pipe.Digests(nid, note))
 
@@ -204,7 +204,7 @@ class ConsensusChild:
 
     def _receive(self, message: pipe.Message) -> None:
         events = self._events
-        if isinstance(message, pipe.Uncomputed):
+        if isinstance(message, pipe.BatchToExecute):
             events.compute(message)
         elif isinstance(message, pipe.RoleStatus):
             events.role(message)
@@ -213,7 +213,7 @@ class ConsensusChild:
         elif isinstance(message, pipe.Resend):
             events.resend()
         elif isinstance(message, pipe.DigestsFrom):
-            events.digests(message.nid, message.note)
+            events.peer_message(message.nid, message.note)
         elif isinstance(message, pipe.LogLine):
             events.log(message.level, message.text)
         elif isinstance(message, pipe.SnapshotRequest):

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, TypeAlias
 
 from pyraft_fast._commands.state.computed import system_command
-from pyraft_fast._ipc.pipe import Computed
+from pyraft_fast._ipc.pipe import ExecutedBatch
 from pyraft_fast._ipc.readiness import KEEP_LEAD
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.link.requests import Requests
@@ -81,7 +81,7 @@ class Link:
         It may be lost or repeated. The caller must check for its effect.
         """
         if (process := self._state.consensus) is not None:
-            process.pass_on(Computed(0, 0, 0, 1, 0, system_command(words)))
+            process.pass_on(ExecutedBatch(0, 0, 0, 1, 0, system_command(words)))
 
     def choose_leader(self, future: Future, nid: str) -> None:
         """Make a transfer for an operator, and tell the new leader to stay despite priorities."""
@@ -93,7 +93,7 @@ class Link:
     def send_note(self, nid: str, note: bytes) -> None:
         """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""
         if (process := self._state.consensus) is not None:
-            process.digests(nid, note)
+            process.send_peer_message(nid, note)
 
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the log's clock; see `clocks`."""

@@ -16,7 +16,7 @@ from pyraft_fast._commands.data.eviction import EVICT, Policy
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.targets import target_of
 from pyraft_fast._native._memory import Uses
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import CommandError
 
@@ -24,7 +24,7 @@ KEYS_MAX: Final = 2000  # per command; choosing them takes a few milliseconds
 KEYS_BYTES_MAX: Final = MIB  # of key names per command
 
 
-class Removal(Origin):
+class Removal(Requester):
     """Waits for the replies to one round of eviction commands."""
 
     def __init__(self, done: Callable[[], None]) -> None:

@@ -113,7 +113,7 @@ class GroupReplica(Replica):
                 self._state.fail(str(error), 1)
             for client in list(connections_of(front).values()):
                 if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
-                    client.lapse(RaftException("the cluster is being divided into groups"))
+                    client.drop_replies(RaftException("the cluster is being divided into groups"))
         if self.agent is None:
             return
         self.agent.wake()

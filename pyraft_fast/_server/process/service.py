@@ -38,6 +38,7 @@ from pyraft_fast._server.dispatch.bound_command import system_write
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.machine_writes.timers import TimerDriver
 from pyraft_fast._server.process.groups import GroupReplica
 from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
@@ -45,7 +46,6 @@ from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
 from pyraft_fast._server.process.system import OS, ServingSystem
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._server.stage.timers import TimerDriver
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
 from pyraft_fast.future import Future
 

@@ -26,7 +26,7 @@ from typing import Final, Protocol, TypeAlias
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast._server.dispatch.command_stats import Times
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadGroup, ReadMode, Rounds, read_group
 from pyraft_fast._server.writes.propose import GATHER_SECONDS, timeout_clock
 from pyraft_fast.errors import ClusterDown, RaftException
@@ -72,7 +72,7 @@ class ReadQueue:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        senders_to_flush: list[Origin],
+        senders_to_flush: list[Requester],
         default: str,
         arm: Callable[[], None],
         system: System = OS,
@@ -179,9 +179,9 @@ class ReadQueue:
         self._turn_scheduled = False
         if not self.serving:
             return
-        if self.linearizable.open.origins:
+        if self.linearizable.open.requesters:
             self._ask(self.linearizable.take())
-        if self.lease.open.origins:
+        if self.lease.open.requesters:
             self._ask(self.lease.take())
 
     def _ask(self, group: ReadGroup) -> None:
@@ -269,7 +269,7 @@ class ReadQueue:
         # While there is a leader an open group is asked for at the end of the turn.
         late = now if self.serving else now + ANSWER_SECONDS - GATHER_SECONDS
         for level in (self.linearizable, self.lease):
-            if level.open.origins and level.open.deadline <= late:
+            if level.open.requesters and level.open.deadline <= late:
                 self._held.append(level.take())  # later reads get a deadline of their own
         now = timeout_clock(now - grace_seconds, self.serving)
         groups = [group for group in self._asked.values() if group.deadline <= now]
@@ -304,5 +304,5 @@ class ReadQueue:
     @property
     def idle(self) -> bool:
         """Whether no read waits for a round."""
-        opened = self.linearizable.open.origins or self.lease.open.origins
+        opened = self.linearizable.open.requesters or self.lease.open.requesters
         return not (self._asked or self.behind or self._held or opened)

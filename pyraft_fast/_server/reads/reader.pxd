@@ -3,7 +3,7 @@ cimport cython
 from pyraft_fast._native._ahead cimport warm_reads
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.bounds cimport Bounds
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.dispatch.rounds cimport ReadMode, ReadGroup, Rounds, read_group
@@ -30,22 +30,22 @@ cdef class Reader:
 
     cdef _enter_time(self, now_ms)
     cdef _leave_time(self, before_ms)
-    cpdef read(self, Origin origin, BoundCommand command, words)
+    cpdef read(self, Requester requester, BoundCommand command, words)
     @cython.locals(level=ReadMode)
-    cdef ReadGroup join(self, Origin origin, BoundCommand command, words, ReadGroup group)
-    cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
+    cdef ReadGroup join(self, Requester requester, BoundCommand command, words, ReadGroup group)
+    cdef ReadGroup run_joined(self, Requester requester, ReadGroup group)
     @cython.locals(
         group=ReadGroup, command=BoundCommand, warm=Py_ssize_t, stopwatch=Stopwatch,
         began=cython.longlong, reads=Queue
     )
-    cpdef run_reads(self, Origin origin)
+    cpdef run_reads(self, Requester requester)
     cdef Py_ssize_t _prefetch(self, BoundCommand command, Queue reads) except -1
-    cdef bint is_noop(self, Origin origin, BoundCommand command, words) except -1
+    cdef bint is_noop(self, Requester requester, BoundCommand command, words) except -1
     @cython.locals(rounds=Rounds, own=ReadGroup)
-    cdef ReadGroup join_noop(self, Origin origin, BoundCommand command, words, ReadGroup group)
-    cpdef bint write_noop(self, Origin origin, BoundCommand command, words) except -1
+    cdef ReadGroup join_noop(self, Requester requester, BoundCommand command, words, ReadGroup group)
+    cpdef bint write_noop(self, Requester requester, BoundCommand command, words) except -1
     cdef bint _answer_noop(
-        self, Origin origin, ReadGroup group, BoundCommand command, words
+        self, Requester requester, ReadGroup group, BoundCommand command, words
     ) except -1
     cpdef sample_noop(self, BoundCommand command, words)
     cdef _try_noop(self, BoundCommand command, words)

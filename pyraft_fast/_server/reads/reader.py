@@ -1,4 +1,4 @@
-"""Runs reads, and writes that change nothing, in order with the other commands of their origin.
+"""Runs reads, and writes that change nothing, in order with the other commands of their requester.
 
 A no-op, a write that would change nothing, can skip the log. It waits for a linearizable round
 like a read, and then the command's `noop` function computes its answer. If that returns
@@ -21,7 +21,7 @@ from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import Stopwatch
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import Barrier, ReadGroup, ReadMode, Rounds, read_group
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.queue import ReadQueue
@@ -61,18 +61,18 @@ class Reader:
         self.read_queue = read_queue
         self.stopwatch = stopwatch
         self.holder = holder  # keeps answers back until they are known to be right
-        self.postponed: list[Origin] = []  # their reads run when the data are complete
+        self.postponed: list[Requester] = []  # their reads run when the data are complete
         self.reading = False  # read handlers are running
         self.alone = False  # an admin command is running, and may send commands of its own
         self._patient_until = 0.0
 
-    def run_alone(self, origin: Origin, command: BoundCommand, words: Words) -> object:
+    def run_alone(self, requester: Requester, command: BoundCommand, words: Words) -> object:
         """Run an admin command now, at the newest time that this node knows."""
         self.alone = True
         try:
             with self.host.data_lock:
                 self.host.store.begin_read(self.read_queue.clock_ms)
-                return self.stopwatch.run(command, self.host, words, origin)
+                return self.stopwatch.run(command, self.host, words, requester)
         finally:
             self.alone = False
 
@@ -122,43 +122,43 @@ class Reader:
         postponed, self.postponed = self.postponed, []
         refused = read_group("", True)  # later reads share their own groups
         refused.error = error
-        for origin in postponed:
-            for _, command, words in () if error is None else origin.withdraw_reads():
-                origin.queue_read(refused, command, words)
-            origin.wake(self.proposer.senders_to_flush)
+        for requester in postponed:
+            for _, command, words in () if error is None else requester.withdraw_reads():
+                requester.queue_read(refused, command, words)
+            requester.wake(self.proposer.senders_to_flush)
 
-    def read(self, origin: Origin, command: BoundCommand, words: Words) -> None:
+    def read(self, requester: Requester, command: BoundCommand, words: Words) -> None:
         """Add a read to the open batch or to this turn's group, or run it at once."""
-        if self.proposer.may_piggyback(origin):
-            self.proposer.piggyback(origin, command, words)
+        if self.proposer.may_piggyback(requester):
+            self.proposer.piggyback(requester, command, words)
         else:
-            self.run_joined(origin, self.join(origin, command, words, None))
+            self.run_joined(requester, self.join(requester, command, words, None))
 
     def join(
-        self, origin: Origin, command: BoundCommand, words: Words, group: ReadGroup | None
+        self, requester: Requester, command: BoundCommand, words: Words, group: ReadGroup | None
     ) -> ReadGroup:
         """Queue a read. `group` is the previous read's group, if it can be shared."""
         if group is None:
-            level: ReadMode = origin.read_mode
-            group = level.join(origin)
+            level: ReadMode = requester.read_mode
+            group = level.join(requester)
         else:
             group.count += 1
-        origin.queue_read(group, command, words)
+        requester.queue_read(group, command, words)
         return group
 
-    def run_joined(self, origin: Origin, group: ReadGroup | None) -> ReadGroup | None:
+    def run_joined(self, requester: Requester, group: ReadGroup | None) -> ReadGroup | None:
         """Run reads that need no round. Returns `group` if the next read can still join it."""
         if group is None or not group.confirmed:
             return group
-        if origin.reads.size and not origin.writing_paused and origin.may_read():
-            self.run_reads(origin)
+        if requester.reads.size and not requester.writing_paused and requester.may_read():
+            self.run_reads(requester)
         return None
 
-    def run_reads(self, origin: Origin) -> None:
-        """Execute the reads of an origin that are confirmed and next in order."""
-        reads = origin.reads
+    def run_reads(self, requester: Requester) -> None:
+        """Execute the reads of a requester that are confirmed and next in order."""
+        reads = requester.reads
         group = reads.at(0)[0]
-        if not group.confirmed or not origin.may_read():
+        if not group.confirmed or not requester.may_read():
             return
         host, stopwatch = self.host, self.stopwatch
         warm = 0  # upcoming reads whose keys are prefetched
@@ -172,27 +172,27 @@ class Reader:
                 if not group.confirmed:
                     break
                 if group.error is None and self.gate.loading:
-                    self.postponed.append(origin)
+                    self.postponed.append(requester)
                     break
                 if warm == 0:
                     warm = self._prefetch(command, reads)
                 warm -= 1
                 if not command.write:
-                    origin.pop_read(command)
+                    requester.pop_read(command)
                     if group.error is None:
                         began = stopwatch.begin(command.stats)
                         value = command.perform(host, words)
-                        stopwatch.stop(command.stats, began, words, origin)
+                        stopwatch.stop(command.stats, began, words, requester)
                     else:
                         value = group.error
                         command.stats.fail(value)
-                    origin.take(value, command)
-                elif not self._answer_noop(origin, group, command, words):
-                    reads = origin.reads
+                    requester.add_reply(value, command)
+                elif not self._answer_noop(requester, group, command, words):
+                    reads = requester.reads
                     warm = 0
-                    if not origin.may_read():
+                    if not requester.may_read():
                         break
-                if len(origin.out) > bounds.output_bytes_pause and origin.crowded():
+                if len(requester.out) > bounds.output_bytes_pause and requester.crowded():
                     break
         finally:
             self._unlock_data()
@@ -209,9 +209,9 @@ class Reader:
 
     # Writes that change nothing
 
-    def is_noop(self, origin: Origin, command: BoundCommand, words: Words) -> bool:
+    def is_noop(self, requester: Requester, command: BoundCommand, words: Words) -> bool:
         """Guess whether a write is a no-op. One that follows a write in the open batch never is."""
-        if len(words) < command.noop_least or origin.batch_serial == self.proposer.serial:
+        if len(words) < command.noop_least or requester.batch_serial == self.proposer.serial:
             return False
         if command.noop is None or (command.noop_if is not None and not command.noop_if(words)):
             return False  # SET ... EX neither waits for a round nor lowers the score of SET ... NX
@@ -224,15 +224,15 @@ class Reader:
         return False
 
     def join_noop(
-        self, origin: Origin, command: BoundCommand, words: Words, group: ReadGroup | None
+        self, requester: Requester, command: BoundCommand, words: Words, group: ReadGroup | None
     ) -> ReadGroup | None:
         """Queue a no-op for a linearizable round. Returns the group for the next read."""
         rounds: Rounds = self.read_queue.linearizable
-        own = rounds.join(origin)
-        origin.queue_read(own, command, words)
-        return own if origin.read_mode is self.read_queue.strict else group
+        own = rounds.join(requester)
+        requester.queue_read(own, command, words)
+        return own if requester.read_mode is self.read_queue.strict else group
 
-    def write_noop(self, origin: Origin, command: BoundCommand, words: Words) -> bool:
+    def write_noop(self, requester: Requester, command: BoundCommand, words: Words) -> bool:
         """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
 
         A handler's words must be ASCII, because the log may refuse others. The write is not
@@ -244,16 +244,16 @@ class Reader:
             command.noop_if is not None and not command.noop_if(words)
         ):
             return False
-        if origin.batch_serial == self.proposer.serial:
+        if requester.batch_serial == self.proposer.serial:
             return False
         for word in () if command.spec.machine else words:
             if type(word) is not str or not word.isascii():
                 return False
-        self.join_noop(origin, command, words, None)
+        self.join_noop(requester, command, words, None)
         return True
 
     def _answer_noop(
-        self, origin: Origin, group: ReadGroup, command: BoundCommand, words: Words
+        self, requester: Requester, group: ReadGroup, command: BoundCommand, words: Words
     ) -> bool:
         """Answer a no-op after its round. Returns False if it needs the log after all."""
         value: object = group.error
@@ -261,13 +261,13 @@ class Reader:
             value = self._try_noop(command, words)
             if value is NotImplemented:
                 if self.gate.closed is None:
-                    self.proposer.propose_queued(origin)
+                    self.proposer.propose_queued(requester)
                     return False
                 value = self.gate.closed
             elif value is RUN_HERE:
                 value = command.perform(self.host, words)
-        origin.pop_read(command)
-        origin.take(value, command)
+        requester.pop_read(command)
+        requester.add_reply(value, command)
         return True
 
     def sample_noop(self, command: BoundCommand, words: Words) -> object:

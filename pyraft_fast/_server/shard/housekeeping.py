@@ -24,9 +24,9 @@ from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.repair.repair import Repair
 from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast._server.stage.call_supervisor import CallSupervisor
-from pyraft_fast._server.stage.takeover import Takeover
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
+from pyraft_fast._server.time_limits.takeover import Takeover
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._server.writes.propose import Proposer
 

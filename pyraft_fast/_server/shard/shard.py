@@ -52,10 +52,11 @@ from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.judge import REPORT_PREFIX
 from pyraft_fast._server.digests.outcomes import OutcomeLog
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.link.link import Link, Spawn
+from pyraft_fast._server.machine_writes.driver import Stage
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.memory.expiry import Expiry
 from pyraft_fast._server.memory.limit import Memory, MemoryOwner
@@ -67,12 +68,11 @@ from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
-from pyraft_fast._server.stage.call_supervisor import CallSupervisor
-from pyraft_fast._server.stage.stage import Stage
-from pyraft_fast._server.stage.takeover import Takeover
-from pyraft_fast._server.stage.watchdog import Watchdog
-from pyraft_fast._server.stage.watches import ReadWatch, WriteWatch
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
+from pyraft_fast._server.time_limits.takeover import Takeover
+from pyraft_fast._server.time_limits.watchdog import Watchdog
+from pyraft_fast._server.time_limits.watches import ReadWatch, WriteWatch
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
@@ -128,7 +128,7 @@ class Shard:
         store.changes.choose_events(settings.notify_events)
         # A part calls this when something begins to wait, so that its timeout will be checked.
         arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
-        self.senders_to_flush: list[Origin] = []
+        self.senders_to_flush: list[Requester] = []
         state = self.state = ShardState(host)
         link = self.link = Link(loop, spawn, state, arm)
         self.versions: Versions = ReplayingVersions(
@@ -334,7 +334,7 @@ class Shard:
             fatal=lambda status, text: self.state.fail(text, status),
             records=self.turn.drain,
             ended=self._ended,
-            digests=self._receive,
+            peer_message=self._receive,
             snapshot=self.saving.ask,
             compute=self.stage.add,
         )

@@ -3,8 +3,8 @@ cimport cython
 from pyraft_fast._native._entry cimport header
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.apply.applier cimport Applier
-from pyraft_fast._server.dispatch.origin cimport settle_all
-from pyraft_fast._server.stage.stage cimport Stage
+from pyraft_fast._server.dispatch.requester cimport flush_all
+from pyraft_fast._server.machine_writes.driver cimport Stage
 from pyraft_fast._server.state cimport ShardState
 
 cdef int KIND_READ

@@ -28,13 +28,13 @@ from pyraft_fast._server.consensus import Consensus
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.outcomes import OutcomeLog
-from pyraft_fast._server.dispatch.origin import Origin, settle_all
+from pyraft_fast._server.dispatch.requester import Requester, flush_all
 from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.machine_writes.driver import Stage
 from pyraft_fast._server.memory.expiry import Expiry
 from pyraft_fast._server.reads.queue import Lease, ReadQueue
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast._server.stage.stage import Stage
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 
@@ -47,7 +47,7 @@ class TurnParts(Protocol):
     """The parts of a shard that a turn drives."""
 
     state: ShardState
-    senders_to_flush: list[Origin]
+    senders_to_flush: list[Requester]
     dispatch_table: DispatchTable
     guard: Guard
     stall: ApplyStall
@@ -286,7 +286,7 @@ class Turn:
 
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
-        settle_all(self._senders_to_flush)
+        flush_all(self._senders_to_flush)
         is_heard = self._channels.clients or self._changes.tracking.clients
         has_waiters = bool(is_heard or self._changes.has_feed or self._dispatch_table.waits.waiters)
         if has_waiters != self.has_waiters and self._state.consensus is not None:

@@ -1,19 +1,19 @@
 cimport cython
 
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.dispatch.origin cimport Origin
-from pyraft_fast._server.writes.calls cimport CallTally
+from pyraft_fast._server.dispatch.requester cimport Requester
+from pyraft_fast._server.machine_writes.routing cimport CallTally
 
 
 @cython.final
 cdef class PiggybackedRead:
-    cdef readonly Origin origin
+    cdef readonly Requester requester
     cdef readonly BoundCommand command
     cdef readonly object words
 
 
 @cython.locals(read=PiggybackedRead)
-cpdef PiggybackedRead piggybacked_read(Origin origin, BoundCommand command, words)
+cpdef PiggybackedRead piggybacked_read(Requester requester, BoundCommand command, words)
 
 
 cdef class OpenBatch(CallTally):

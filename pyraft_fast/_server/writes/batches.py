@@ -1,6 +1,6 @@
 """Batches of writes on their way through the log.
 
-A batch's `ops` lists the recipients of its answers: an origin for each write, and a
+A batch's `ops` lists the recipients of its answers: a requester for each write, and a
 `PiggybackedRead` for each read between writes. Those reads run only on this node, and are not part
 of the payload.
 
@@ -15,26 +15,26 @@ from typing import TypeAlias
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.origin import Origin
-from pyraft_fast._server.writes.calls import CallTally
+from pyraft_fast._server.dispatch.requester import Requester
+from pyraft_fast._server.machine_writes.routing import CallTally
 
 
 class PiggybackedRead:
     """A read that is executed between the commands of a batch."""
 
-    origin: Origin
+    requester: Requester
     command: BoundCommand
     words: Words
 
 
-def piggybacked_read(origin: Origin, command: BoundCommand, words: Words) -> PiggybackedRead:
-    """A read whose answer goes to `origin`."""
+def piggybacked_read(requester: Requester, command: BoundCommand, words: Words) -> PiggybackedRead:
+    """A read whose answer goes to `requester`."""
     read = PiggybackedRead.__new__(PiggybackedRead)
-    read.origin, read.command, read.words = origin, command, words
+    read.requester, read.command, read.words = requester, command, words
     return read
 
 
-Ops: TypeAlias = "list[Origin | PiggybackedRead]"
+Ops: TypeAlias = "list[Requester | PiggybackedRead]"
 
 
 class OpenBatch(CallTally):
@@ -64,7 +64,7 @@ class SentBatch:
     nbytes: int  # of the payload
     ops: Ops | None
     parts: list[bytes]  # of the payload
-    traces: bytes  # see `pipe.Uncomputed`
+    traces: bytes  # see `pipe.BatchToExecute`
 
     def add(self, count: int, payload: bytes, ops: Ops) -> None:
         """Record more commands that were sent as part of this batch."""

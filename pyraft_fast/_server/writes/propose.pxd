@@ -5,7 +5,7 @@ from pyraft_fast._native._entry cimport add_command
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.writes.batches cimport OpenBatch, SentBatch, piggybacked_read, sent_batch
 from pyraft_fast._server.bounds cimport Bounds
-from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._server.dispatch.command_stats cimport CommandStats
 from pyraft_fast._server.writes.flow cimport FlowControl
@@ -47,16 +47,16 @@ cdef class Proposer:
     cdef unsigned long long _staged_number
     cdef unsigned long long _returned_number
 
-    cpdef write(self, Origin origin, words, long long target)
+    cpdef write(self, Requester requester, words, long long target)
     cdef _note_calls(self, OpenBatch batch, target, words)
-    cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
+    cdef _enter(self, Requester requester, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)
     cdef _close_full(self, OpenBatch batch)
-    cpdef Py_ssize_t piggybacks_left(self, Origin origin) except? -1
-    cpdef bint may_piggyback(self, Origin origin) except -1
-    cpdef piggyback(self, Origin origin, command, words)
+    cpdef Py_ssize_t piggybacks_left(self, Requester requester) except? -1
+    cpdef bint may_piggyback(self, Requester requester) except -1
+    cpdef piggyback(self, Requester requester, command, words)
     @cython.locals(command=BoundCommand)
-    cpdef write_together(self, Origin origin, Origin sender, list commands)
+    cpdef write_together(self, Requester requester, Requester sender, list commands)
     @cython.locals(command=BoundCommand, count=Py_ssize_t, nbytes=Py_ssize_t)
     cdef _add_writes(self, list commands)
     cdef _first(self, OpenBatch batch)
@@ -81,7 +81,7 @@ cdef class Proposer:
     cpdef delegate(self)
     cpdef reclaim(self)
     @cython.locals(sent=SentBatch, payload=bytes)
-    cpdef bint send_direct(self, Origin origin, words, double now) except -1
+    cpdef bint send_direct(self, Requester requester, words, double now) except -1
     cpdef list applied(self, unsigned long long number)
     @cython.locals(batch=SentBatch)
     cdef SentBatch _next_sent(self)

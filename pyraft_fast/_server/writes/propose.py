@@ -15,7 +15,7 @@ While the program sends one write at a time, the idle proposer is *delegated* to
 them may then send the next batch itself, which saves waking the serving thread. The loop takes the
 proposer back before it touches the session.
 
-An *origin* is a sender that awaits answers. A *session* numbers the batches that are given to one
+A *requester* is a sender that awaits answers. A *session* numbers the batches that are given to one
 consensus process. Nothing is sent before `new_session` and `set_serving(True)`. The caller reports
 batches to `applied` in order, repeats `sweep` while any is pending, and calls `drop_session` before
 it closes consensus.
@@ -40,7 +40,7 @@ from pyraft_fast._commands.growth import MEMORY_IS_FULL
 from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
-from pyraft_fast._ipc.pipe import Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute
 from pyraft_fast._native._entry import Batch, add_command, packb
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
@@ -48,7 +48,7 @@ from pyraft_fast._server.bounds import ANSWER_SECONDS, bounds
 from pyraft_fast._server.consensus import ProposalSink, Shortcut
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadGroup
 from pyraft_fast._server.writes.batches import (
     OpenBatch,
@@ -72,16 +72,16 @@ NO_CALLS_CODE: Final = 1  # for a batch that passes the stage only to keep its p
 
 
 class StageRequest(Struct, frozen=True):
-    """The contents of a batch for the stage. `Uncomputed` explains the fields."""
+    """The contents of a batch for the stage. `BatchToExecute` explains the fields."""
 
     count: int
     code: int
     payload: bytes
     traces: bytes
 
-    def as_batch(self, incarnation: int, start: int, number: int) -> Uncomputed:
+    def as_batch(self, incarnation: int, start: int, number: int) -> BatchToExecute:
         """These contents as the batch `number` of a node's session."""
-        return Uncomputed(
+        return BatchToExecute(
             incarnation, start, number, self.count, self.code, self.payload, self.traces
         )
 
@@ -102,7 +102,7 @@ class Proposer:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        senders_to_flush: list[Origin],
+        senders_to_flush: list[Requester],
         resume: Callable[[], None],
         arm: Callable[[], None],
     ) -> None:
@@ -150,7 +150,7 @@ class Proposer:
 
         # Calls to machines
         self._stage: SendToStage | None = None
-        self._codes: dict[str, int] = {}  # see `Executor.codes`
+        self._codes: dict[str, int] = {}  # see `Executor.schema_checksums`
         self._staged_number = 0  # the newest pending batch that needs the stage
         self._returned_number = 0  # the newest batch that this node had to compute itself
 
@@ -161,14 +161,14 @@ class Proposer:
 
     # Adding commands
 
-    def write(self, origin: Origin, words: Words, target: int) -> None:
+    def write(self, requester: Requester, words: Words, target: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
-        if origin.noop_writes:
-            self.propose_queued(origin)
+        if requester.noop_writes:
+            self.propose_queued(requester)
         batch = self._open_for_writes()
         self._grown_to(batch, add_command(batch.commands, words, target))
-        self._enter(origin, batch, 1)
-        batch.ops.append(origin)
+        self._enter(requester, batch, 1)
+        batch.ops.append(requester)
         if self._codes:
             self._note_calls(batch, target, words)
         self._close_full(batch)
@@ -177,7 +177,7 @@ class Proposer:
         batch = self.open
         if self.is_out_of_memory and self._marked_serial != self.serial:
             self._marked_serial = self.serial
-            nobody = Origin()
+            nobody = Requester()
             self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_TARGET))
             self._enter(nobody, batch, 1)
             batch.ops.append(nobody)
@@ -189,8 +189,8 @@ class Proposer:
 
     def is_intact(self) -> bool:
         """False if `write` was cut short. Later answers would go to the wrong clients."""
-        origins = [op for op in self.open.ops if isinstance(op, Origin)]
-        return len(origins) == len(self.open.commands)
+        requesters = [op for op in self.open.ops if isinstance(op, Requester)]
+        return len(requesters) == len(self.open.commands)
 
     def _note_calls(self, batch: OpenBatch, target: int, words: Words) -> None:
         """Record what a command needs from the stage."""
@@ -204,20 +204,20 @@ class Proposer:
                 batch.traces = batch.traces or {}
                 batch.traces[len(batch.commands) - 1] = traceparent
 
-    def follow(self, origin: Origin) -> None:
-        """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
-        if not origin.reads.size:
-            self._enter(origin, self.open, 0)
+    def follow(self, requester: Requester) -> None:
+        """Piggyback the next read of `requester`, so that it sees all writes proposed here so far."""
+        if not requester.reads.size:
+            self._enter(requester, self.open, 0)
 
-    def _enter(self, origin: Origin, batch: OpenBatch, writes: int) -> None:
-        """Join the open batch, and bring along the reads that `origin` sent earlier."""
+    def _enter(self, requester: Requester, batch: OpenBatch, writes: int) -> None:
+        """Join the open batch, and bring along the reads that `requester` sent earlier."""
         if not batch.ops:
             self._first(batch)
-        origin.wrote(self.serial, writes)
-        if origin.reads.size:
-            for group, command, words in origin.withdraw_reads():
-                self._counts_from(batch, origin, group)
-                self.piggyback(origin, command, words)
+        requester.wrote(self.serial, writes)
+        if requester.reads.size:
+            for group, command, words in requester.withdraw_reads():
+                self._counts_from(batch, requester, group)
+                self.piggyback(requester, command, words)
 
     def _close_full(self, batch: OpenBatch) -> None:
         most = bounds.batch_commands_max
@@ -226,29 +226,34 @@ class Proposer:
             self._close()
             self._send_unsent()
 
-    def piggybacks_left(self, origin: Origin) -> int:
-        """How many more reads of `origin` may piggyback.
+    def piggybacks_left(self, requester: Requester) -> int:
+        """How many more reads of `requester` may piggyback.
 
         Back-pressure cannot delay their answers.
         """
-        taken = origin.piggybacks if origin.batch_serial == self.serial else 0
+        taken = requester.piggybacks if requester.batch_serial == self.serial else 0
         return max(0, bounds.batch_reads_max - taken)  # a transaction may overshoot
 
-    def may_piggyback(self, origin: Origin) -> bool:
-        """Whether the next read of an origin goes along with its write in the open batch."""
-        return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
+    def may_piggyback(self, requester: Requester) -> bool:
+        """Whether the next read of a requester goes along with its write in the open batch."""
+        return (
+            requester.batch_serial == self.serial and requester.piggybacks < bounds.batch_reads_max
+        )
 
-    def piggyback(self, origin: Origin, command: BoundCommand, words: Words) -> None:
-        """Let a read piggyback on the open batch, behind the write of its origin there."""
-        self.open.ops.append(piggybacked_read(origin, command, words))
-        origin.piggybacked(command)
+    def piggyback(self, requester: Requester, command: BoundCommand, words: Words) -> None:
+        """Let a read piggyback on the open batch, behind the write of its requester there."""
+        self.open.ops.append(piggybacked_read(requester, command, words))
+        requester.piggybacked(command)
 
     def write_together(
-        self, origin: Origin, sender: Origin, commands: list[tuple[BoundCommand, list[str]]]
+        self,
+        requester: Requester,
+        sender: Requester,
+        commands: list[tuple[BoundCommand, list[str]]],
     ) -> None:
         """Put writes and reads into one batch, with nothing between them.
 
-        `origin` gets their answers. Among the other commands of `sender`, they count as one write.
+        `requester` gets their answers. Among the other commands of `sender`, they count as one write.
         Raises CommandError, and proposes none of them, if they do not fit.
         """
         if sender.noop_writes:
@@ -264,13 +269,13 @@ class Proposer:
         self._enter(sender, batch, 1)
         for command, words in commands:
             if command.write:
-                batch.ops.append(origin)
+                batch.ops.append(requester)
                 if self._codes:
                     self._note_calls(batch, command.target, words)
             else:
-                batch.ops.append(piggybacked_read(origin, command, words))
+                batch.ops.append(piggybacked_read(requester, command, words))
                 sender.count_piggybacks(1)
-        origin.expect(len(commands))
+        requester.expect(len(commands))
         self._close_full(batch)
 
     def _add_writes(self, commands: list[tuple[BoundCommand, list[str]]]) -> None:
@@ -290,12 +295,12 @@ class Proposer:
     def write_ahead(self, words: Words, target: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
         batch = OpenBatch(self._time())
-        origin = Origin()
+        requester = Requester()
         batch.nbytes = batch.commands.add(words, target)
         if self._codes:
             self._note_calls(batch, target, words)
-        batch.ops.append(origin)
-        origin.expect(1)
+        batch.ops.append(requester)
+        requester.expect(1)
         self._unsent.append(batch)
         for _ in range(self._unsent.size - 1):
             self._unsent.append(self._unsent.popleft())
@@ -309,29 +314,29 @@ class Proposer:
         self._arm()
         self._schedule()
 
-    def propose_queued(self, origin: Origin) -> None:
+    def propose_queued(self, requester: Requester) -> None:
         """Propose the queued writes that we had hoped to answer without the log, in order."""
-        reads = origin.withdraw_reads()
+        reads = requester.withdraw_reads()
         while reads.size:
             group, command, words = reads.at(0)
             if command.write:
-                if origin.queued_count > self.piggybacks_left(origin):
+                if requester.queued_count > self.piggybacks_left(requester):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
-                    self.write(origin, words, command.target)
-                    self._counts_from(batch, origin, group)
+                    self.write(requester, words, command.target)
+                    self._counts_from(batch, requester, group)
                     reads.popleft()
                     continue
                 except CommandError as error:
                     command = command.failing(error)
             reads.popleft()
-            if self.may_piggyback(origin):
-                self.piggyback(origin, command, words)
+            if self.may_piggyback(requester):
+                self.piggyback(requester, command, words)
             else:
-                origin.queue_read(group, command, words)
+                requester.queue_read(group, command, words)
         for group, command, words in reads:
-            origin.queue_read(group, command, words)
+            requester.queue_read(group, command, words)
 
     def backdate(self, since: float) -> float:
         """Count the open batch's time limit from `since`, and return its new deadline.
@@ -342,13 +347,13 @@ class Proposer:
         self.open.born = min(self.open.born, since)
         return since + ANSWER_SECONDS
 
-    def _counts_from(self, batch: OpenBatch, origin: Origin, group: ReadGroup) -> None:
+    def _counts_from(self, batch: OpenBatch, requester: Requester, group: ReadGroup) -> None:
         """Keep the deadline of a command that moves from `group` to `batch`.
 
         Answers are given in order, so the whole batch inherits it.
         """
         if group.deadline:
-            since = max(group.deadline - ANSWER_SECONDS, origin.counts_from)
+            since = max(group.deadline - ANSWER_SECONDS, requester.counts_from)
             batch.born = min(batch.born, since)
 
     def _first(self, batch: OpenBatch) -> None:
@@ -569,7 +574,7 @@ class Proposer:
             with self._direct_lock:
                 self.is_delegated = False
 
-    def send_direct(self, origin: Origin, words: Words, now: float) -> bool:
+    def send_direct(self, requester: Requester, words: Words, now: float) -> bool:
         """Send a write from any thread, and end the delegation. False: it was not sent.
 
         `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
@@ -579,7 +584,7 @@ class Proposer:
         if self._codes and "." in words[0]:
             return False  # it may need the stage
         payload = commands.take()
-        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [origin])
+        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [requester])
         # Create no containers under the lock: a garbage collection could run the program's code.
         if not self._direct_lock.acquire(False):
             return False
@@ -590,7 +595,7 @@ class Proposer:
             added = self._shortcut.put(self.start, sent.number, 1, payload)
             if added == NOT_ADDED:
                 return False
-            origin.expect(1)
+            requester.expect(1)
             self._keep(sent)
             if added == ADDED_WAKE:
                 self._shortcut.wake()
@@ -725,9 +730,9 @@ class Proposer:
         self.refused.fail(error, len(ops))
         retry = TryAgain("the read was behind a write without an answer; it was not executed")
         for op in ops:
-            origin = op.origin if isinstance(op, PiggybackedRead) else op
-            origin.refuse(error if origin is op else retry)
-            origin.wake(self.senders_to_flush)
+            requester = op.requester if isinstance(op, PiggybackedRead) else op
+            requester.refuse(error if requester is op else retry)
+            requester.wake(self.senders_to_flush)
 
     def _give_up_sent(self, count: int) -> None:
         """Time out the first `count` sent batches. They stay in the session."""

@@ -23,9 +23,9 @@ from pyraft_fast._native._entry import (
     decode_record,
 )
 from pyraft_fast._output.redaction import REDACTED
-from pyraft_fast._server.apply.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._server.clients.redaction import quoted, without_secrets
 from pyraft_fast._server.link.members import read_members
+from pyraft_fast._server.writes.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory

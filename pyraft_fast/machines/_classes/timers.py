@@ -2,7 +2,7 @@
 
 A timer is an item of a table, so it is stored with the write that sets it. When it is due, the
 leader calls a hidden write that removes it and runs its command. Both happen or neither, so it does
-no harm if two leaders do that. `_server.stage.timers` has the leader's part.
+no harm if two leaders do that. `_server.machine_writes.timers` has the leader's part.
 """
 
 from __future__ import annotations

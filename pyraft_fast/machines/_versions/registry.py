@@ -42,7 +42,7 @@ class Registry(MachineVersions):
         self._transaction = transaction
         self._old_logs = old_logs
         self.lineages: dict[str, Lineage] = {}
-        self.releases = Outlines(lambda: self.lineages, executor.codes)
+        self.releases = Outlines(lambda: self.lineages, executor.schema_checksums)
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
         self._has_versions = False

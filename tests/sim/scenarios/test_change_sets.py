@@ -11,7 +11,7 @@ from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.data.once import ANSWERS, PACKED
 from pyraft_fast._commands.envelope import session_name
 from pyraft_fast._commands.state.computed import COMPUTED, ResultHeader
-from pyraft_fast._ipc.pipe import Computed
+from pyraft_fast._ipc.pipe import ExecutedBatch
 from pyraft_fast._native._entry import ANY_SENDER, header
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._tools.data.timeline import system_commands
@@ -195,7 +195,7 @@ def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
     cluster.run(0.01)
     sent = second.proposer._sent.at(0)
     sent.ops = None
-    empty = Computed(second.applier.incarnation, second.proposer.start, sent.number, 0, 0, b"")
+    empty = ExecutedBatch(second.applier.incarnation, second.proposer.start, sent.number, 0, 0, b"")
 
     def overtake(payload: bytes, send: Callable[[], Any]) -> None:
         gate.end()

@@ -12,7 +12,7 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._ipc import pipe
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.cluster.clocks import Clocks
-from pyraft_fast._server.stage.staged import Progress
+from pyraft_fast._server.machine_writes.entry import Progress
 from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.cluster import Cluster
 

@@ -7,8 +7,8 @@ import pytest
 from pyraft_fast import raft, testing
 from pyraft_fast._commands.state.rng import SeededRandom, independent_random
 from pyraft_fast._server.apply.applier import PIGGYBACKED
+from pyraft_fast._server.machine_writes.routing import INSIDE_BITS
 from pyraft_fast._server.upgrades.versions import Versions
-from pyraft_fast._server.writes.calls import INSIDE_BITS
 from tests.sim.cluster import Cluster
 
 

@@ -19,7 +19,7 @@ from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.ring import clear, wake
 from pyraft_fast._ipc.spawn import Child, start_child
 from pyraft_fast._native import _entry
-from pyraft_fast._server.apply.sessions import FRESH, Sessions
+from pyraft_fast._server.writes.sessions import FRESH, Sessions
 from pyraft_fast._storage import snapshot as snapshots
 from tests.support.pipes import feed
 

@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast._commands.state.rules import NAMED_TIMERS
 from pyraft_fast._consensus.transport.identity import Hello, Identity, judge_hello, read_hello
-from pyraft_fast._ipc.pipe import RoleStatus, Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute, RoleStatus
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.upgrades.agreement import Program, encode
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
@@ -25,7 +25,7 @@ def old_log() -> FakeLog:
 
 
 def announce(node: FakeNode, nid: str, level: int) -> None:
-    node.in_loop(lambda: node.consensus().events.digests(nid, encode(Program(level, {}))))
+    node.in_loop(lambda: node.consensus().events.peer_message(nid, encode(Program(level, {}))))
 
 
 def test_writes_wait_until_every_member_has_reported(
@@ -52,7 +52,7 @@ def test_the_stage_waits_for_a_level_that_the_sender_has_seen_first(tmp_path: Pa
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)
         stage = service(node).shard.stage
-        node.in_loop(lambda: stage.add(Uncomputed(78, log.starts, 1, 1, 1, batch.take())))
+        node.in_loop(lambda: stage.add(BatchToExecute(78, log.starts, 1, 1, 1, batch.take())))
         node.in_loop(stage.run)
         assert not log.proposals
         for nid in "23":

@@ -26,7 +26,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._commands.state.computed import SIGNATURE
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus
+from pyraft_fast._ipc.pipe import ExecutedBatch, Ready, RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._native._system import steady_ms
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest, Shortcut
@@ -148,7 +148,7 @@ class FakeConsensus:
 
     def _pass_on(self, batch: Any) -> None:
         """Stamp a computed entry with its time. Only a fake that leads can compute."""
-        if not self.dead and isinstance(batch, Computed):
+        if not self.dead and isinstance(batch, ExecutedBatch):
             self.log.time_ms = max(self.log.time_ms, batch.time_ms)
             if batch.batch:
                 self.propose(batch.start, batch.batch, batch.count, batch.payload)
@@ -276,7 +276,7 @@ class FakeConsensus:
         code, text = ("ERR", "one change at a time") if refused else ("", "")
         self.loop.call_soon(self.events.done, request_id, None if refused else True, code, text)
 
-    def digests(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes) -> None:
         self.log.notes.append((nid, note))
 
     def shutdown(self) -> None:

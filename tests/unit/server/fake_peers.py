@@ -18,4 +18,4 @@ def of_three(log: FakeLog) -> None:
 
 
 def receive(node: FakeNode, nid: str, note: DigestReport | DigestRequest | DigestReply) -> None:
-    node.in_loop(lambda: node.consensus().events.digests(nid, encode(note)))
+    node.in_loop(lambda: node.consensus().events.peer_message(nid, encode(note)))

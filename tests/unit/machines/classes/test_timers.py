@@ -13,7 +13,7 @@ from pydantic import PositiveInt
 
 from pyraft_fast import Machine, Timers, read, write
 from pyraft_fast._commands.admin import timers as admin
-from pyraft_fast._server.stage.timers import BATCH_TIMERS_MAX
+from pyraft_fast._server.machine_writes.timers import BATCH_TIMERS_MAX
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes import timers
 from pyraft_fast.machines._classes.timers import Timer

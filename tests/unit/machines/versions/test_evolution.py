@@ -653,7 +653,7 @@ def test_a_leader_returns_a_call_whose_parameters_have_changed_places() -> None:
 
     def code(parameters: str) -> int:
         kind = desk(f"{PROGRAM}    @write\n    def pay(self, {parameters}) -> None: ...")
-        return Bench(kind).versions.executor.codes["desk.pay"]
+        return Bench(kind).versions.executor.schema_checksums["desk.pay"]
 
     assert code("by: str, to: str, cents: int") != code("to: str, by: str, cents: int")
     assert code("by: str, to: str, cents: int") == code("by: str, to: str, amount: int")

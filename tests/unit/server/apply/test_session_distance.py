@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast._server.apply.sessions import Sessions
+from pyraft_fast._server.writes.sessions import Sessions
 
 
 def test_no_batch_of_an_ended_session_is_waited_for() -> None:

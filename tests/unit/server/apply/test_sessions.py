@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from pyraft_fast._server.apply.sessions import DUPLICATE, FRESH, GAP, STALE, Sessions
+from pyraft_fast._server.writes.sessions import DUPLICATE, FRESH, GAP, STALE, Sessions
 
 
 def test_a_session_is_taken_in_order_and_once() -> None:

@@ -114,7 +114,7 @@ def test_queued_and_waiting_commands_pass_the_gate_again(node, taboo):
         assert waiting.reply() == "-ERR taboo"
 
 
-def test_only_the_origin_changes_the_order_of_its_commands():
+def test_only_the_requester_changes_the_order_of_its_commands():
     fields = {"waiting", "reads", "queued_count", "noop_writes", "batch_serial", "piggybacks"}
     changers = {
         path.name
@@ -123,7 +123,7 @@ def test_only_the_origin_changes_the_order_of_its_commands():
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Attribute) and node.attr in fields and type(node.ctx) is ast.Store
     }
-    assert changers == {"origin.py"}
+    assert changers == {"requester.py"}
 
 
 def test_clients_and_the_program_both_wait_out_a_short_load(node):

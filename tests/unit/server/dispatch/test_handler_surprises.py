@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftException, RaftNode, raft
-from pyraft_fast._server.stage import watchdog
+from pyraft_fast._server.time_limits import watchdog
 from tests import ROOT
 from tests.unit.ready.started import started
 

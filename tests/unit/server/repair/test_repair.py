@@ -85,7 +85,7 @@ def join_others(node: FakeNode) -> None:
     apply(node, ["set", "key", "value"])
     for nid in "23":
         note = agreement.encode(service(node).shard.versions.mine)
-        node.in_loop(lambda nid=nid, note=note: node.consensus().events.digests(nid, note))
+        node.in_loop(lambda nid=nid, note=note: node.consensus().events.peer_message(nid, note))
 
 
 def all_differ(node: FakeNode, *odd: str) -> None:
@@ -96,7 +96,7 @@ def all_differ(node: FakeNode, *odd: str) -> None:
     for nid in "23":
         receive(node, nid, DigestReport(track.mode, index, Sum(0, 1), every, []))
         receive(node, nid, DigestReply(index, index, [(index, 1)], [*same, 1]))
-    node.in_loop(lambda: node.consensus().events.digests("2", Stuck().encode()))
+    node.in_loop(lambda: node.consensus().events.peer_message("2", Stuck().encode()))
 
 
 def info(node: FakeNode) -> dict[str, Any]:

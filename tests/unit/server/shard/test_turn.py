@@ -170,7 +170,7 @@ def test_reads_of_a_pipeline_all_count_in_their_group() -> None:
     commands = [["get", "ok"], ["ping"], ["sum", "ok"], ["get", "ok"]]
     line, group = world.slots[0], world.rounds.open
     assert line.dispatcher.run(commands) == 4
-    assert (group.count, group.origins, line.waiting) == (3, [line], 3)
+    assert (group.count, group.requesters, line.waiting) == (3, [line], 3)
     world.turn_ends()
     assert line.dispatcher.run(commands) == 4
     assert (group.count, world.rounds.open.count, line.waiting) == (3, 3, 6)
@@ -239,14 +239,14 @@ def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> No
     begun: list[Any] = []
     rounds = Rounds("linearizable", begun.append)
     group = rounds.open
-    for origin in (one, one, two, one):
-        assert rounds.join(origin) is group
-    assert (begun, group.origins, group.count) == ([group], [one, two, one], 4)
+    for requester in (one, one, two, one):
+        assert rounds.join(requester) is group
+    assert (begun, group.requesters, group.count) == ([group], [one, two, one], 4)
     assert rounds.take() is group
     other = rounds.open
     one.read_mode.rounds = rounds
     assert one.dispatcher.run([["get", "ok"], ["get", "ok"]]) == 2
-    assert (begun, other.origins, other.count) == ([group, other], [one], 2)
+    assert (begun, other.requesters, other.count) == ([group, other], [one], 2)
 
 
 def test_reads_go_on_behind_an_answer_past_the_pause(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -316,9 +316,9 @@ def test_a_waiting_reader_is_marked_once_when_its_group_is_confirmed() -> None:
     for line in (one, three):
         line.dispatcher.run([["get", "ok"]])
     group = world.rounds.open
-    group.origins[:] = [one, two, one, three]  # two was answered in another way
+    group.requesters[:] = [one, two, one, three]  # two was answered in another way
     three.wake([])
     senders_to_flush: list[Any] = []
     group.confirm(senders_to_flush)
-    assert (senders_to_flush, group.origins, group.confirmed) == ([one], [], True)
+    assert (senders_to_flush, group.requesters, group.confirmed) == ([one], [], True)
     assert (one.needs_flush, two.needs_flush) == (True, False)

@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast._base import limits
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import read_group
 from pyraft_fast._server.writes import propose
 from pyraft_fast._server.writes.propose import Proposer
@@ -55,7 +55,7 @@ class Bench:
 
     def write(self, count: int) -> None:
         for _ in range(count):
-            self.proposer.write(Origin(), ["SET", "key", "value"], 0)
+            self.proposer.write(Requester(), ["SET", "key", "value"], 0)
 
     def turn(self, count: int) -> None:
         self.write(count)
@@ -185,7 +185,7 @@ def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent(monkeypatch
     monkeypatch.setattr(bounds, "window_bytes_min", size * 5 // 2)
     proposer.flow.bytes_max = size * 5 // 2
     for _ in range(4):
-        proposer.write(Origin(), ["SET", "key", "x" * size], 0)
+        proposer.write(Requester(), ["SET", "key", "x" * size], 0)
     bench.loop.turn()
     assert bench.pipe.numbers == [1, 2]
     for number in (1, 2):
@@ -194,12 +194,12 @@ def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent(monkeypatch
         assert bench.pipe.numbers == list(range(1, number + 3))
     for number in (3, 4):
         proposer.applied(number)
-    proposer.write(Origin(), ["SET", "key", "x" * 3 * size], 0)
+    proposer.write(Requester(), ["SET", "key", "x" * 3 * size], 0)
     assert bench.pipe.numbers == [1, 2, 3, 4, 5], "more than the bound, but alone"
 
 
-class Told(Origin):
-    """An origin that records its replies."""
+class Told(Requester):
+    """A requester that records its replies."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -267,20 +267,20 @@ def test_a_write_that_has_waited_joins_no_batch_with_a_later_deadline() -> None:
     bench = Bench()
     bench.pipe.grows = True
     for waited in (0, 0, 2):
-        bench.proposer.write(Origin(), ["set", "k", "v"], 0)
+        bench.proposer.write(Requester(), ["set", "k", "v"], 0)
         bench.proposer.open.born -= waited
         bench.loop.turn()
     assert (bench.pipe.numbers, bench.pipe.counts) == ([1, 2], [2, 1])
 
 
-def waiting(bench: Bench, origin: Origin, rows: str, waited: float) -> None:
+def waiting(bench: Bench, requester: Requester, rows: str, waited: float) -> None:
     """Queue reads ("r") and presumably idle writes ("w") that have waited `waited` seconds."""
     group = read_group("linearizable", confirmed=True)
     group.deadline = bench.loop.now - waited + propose.ANSWER_SECONDS
     for kind in rows:
         row = BoundCommand("name", print, 2, 2, {})
         row.read, row.write = kind == "r", kind == "w"
-        origin.queue_read(group, row, ["name", "key"])
+        requester.queue_read(group, row, ["name", "key"])
 
 
 def test_a_slow_reader_does_not_shorten_the_deadlines_of_other_clients() -> None:
@@ -299,16 +299,16 @@ def test_a_slow_reader_does_not_shorten_the_deadlines_of_other_clients() -> None
 def test_piggybacked_reads_between_waiting_writes_stay_within_their_limit() -> None:
     """The remaining reads stay queued on their connection, as do the commands after them."""
     bench = Bench()
-    piggybacks_left, origin = limits.BATCH_READS_MAX, Told()
-    waiting(bench, origin, "w" + "r" * 3 * piggybacks_left + "wrw", 0.0)
-    bench.proposer.propose_queued(origin)
+    piggybacks_left, requester = limits.BATCH_READS_MAX, Told()
+    waiting(bench, requester, "w" + "r" * 3 * piggybacks_left + "wrw", 0.0)
+    bench.proposer.propose_queued(requester)
     assert len(bench.proposer.open.ops) == 1 + piggybacks_left
-    assert [row.write for _, row, _ in origin.reads] == [False] * 2 * piggybacks_left + [
+    assert [row.write for _, row, _ in requester.reads] == [False] * 2 * piggybacks_left + [
         True,
         False,
         True,
     ]
-    assert (origin.noop_writes, origin.waiting) == (2, 3 * piggybacks_left + 4)
+    assert (requester.noop_writes, requester.waiting) == (2, 3 * piggybacks_left + 4)
 
 
 def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:
@@ -326,8 +326,8 @@ def test_a_write_that_waited_behind_others_does_not_blame_a_missing_leader() -> 
     bench, writer, errors = Bench(), Told(), []
     writer.refuse = errors.append
     bench.proposer.flow.sent_max = 1
-    for origin in (Told(), writer):
-        bench.proposer.write(origin, ["incr", "n"], 0)
+    for requester in (Told(), writer):
+        bench.proposer.write(requester, ["incr", "n"], 0)
         bench.loop.turn()
     bench.proposer.sweep(bench.loop.now + limits.ANSWER_SECONDS_MAX)
     assert errors[0].wire().startswith("CLUSTERDOWN earlier writes have not reached a majority")

@@ -44,7 +44,7 @@ from pyraft_fast._commands.state.computed import (
 )
 from pyraft_fast._commands.state.results import StoreChange
 from pyraft_fast._commands.state.rules import CHANGE_SETS
-from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal, unpackb
 from pyraft_fast._native._system import monotonic_ns
@@ -56,10 +56,7 @@ from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.dispatch.command_stats import Times
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast._server.stage.call_supervisor import CallSupervisor
-from pyraft_fast._server.stage.handoff import Handoff
-from pyraft_fast._server.stage.staged import (
+from pyraft_fast._server.machine_writes.entry import (
     COMPUTING,
     EARLY,
     EMPTY_ENTRY,
@@ -73,9 +70,12 @@ from pyraft_fast._server.stage.staged import (
     Progress,
     Staged,
 )
+from pyraft_fast._server.machine_writes.handoff import Handoff
+from pyraft_fast._server.machine_writes.routing import Calls
+from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
 from pyraft_fast._server.upgrades.rollout import Rollout
-from pyraft_fast._server.writes.calls import Calls
 from pyraft_fast._server.writes.propose import NO_CALLS_CODE, Proposer, StageRequest
 from pyraft_fast.errors import SURELY_NOT, RaftException
 from pyraft_fast.protocol._tracing import checked_trace
@@ -169,7 +169,7 @@ class Stage:
         self._is_resting = False  # the stage takes a break after slow calls
         self._ended_timer_round = -1  # the last one that a slow timer has ended
         self._results.on_skipped = self._skipped
-        self._proposer.use_stage(self.send, self._executor.codes)
+        self._proposer.use_stage(self.send, self._executor.schema_checksums)
 
     # Batches arrive
 
@@ -184,7 +184,7 @@ class Stage:
         else:
             self._submit(batch)
 
-    def add(self, batch: Uncomputed) -> None:
+    def add(self, batch: BatchToExecute) -> None:
         """Queue a batch. If this node does not lead, its sender will try the next leader."""
         if self._leads:
             self._enqueue(Staged(batch))
@@ -383,7 +383,7 @@ class Stage:
     def _start(self, staged: Staged) -> bool:
         """Put a batch in flight. Returns False if it has to wait for those before it."""
         batch = staged.batch
-        codes = self._executor.codes
+        codes = self._executor.schema_checksums
         commands = decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))
         calls: Calls = {}
         staged.clear_tally()
@@ -638,7 +638,7 @@ class Stage:
         """Make the entry, and propose it after `wait_ms` or after its parts."""
         staged.header = header
         if header is None:
-            staged.entry = Computed(*staged.key, staged.batch.count, 0, staged.batch.payload)
+            staged.entry = ExecutedBatch(*staged.key, staged.batch.count, 0, staged.batch.payload)
         else:
             staged.entry = staged.entry_with(header)
         if wait_ms > 0 or staged.parts:
@@ -670,9 +670,9 @@ class Stage:
                 self._submit(staged.entry)
             else:
                 command = system_command([PART, staged.header.id, stored, staged.parts[stored]])
-                self._submit(Computed(0, 0, 0, 1, 0, command))
+                self._submit(ExecutedBatch(0, 0, 0, 1, 0, command))
 
-    def _submit(self, batch: Computed | Uncomputed) -> None:
+    def _submit(self, batch: ExecutedBatch | BatchToExecute) -> None:
         """Pass a batch on to consensus. Those of one turn go together, so they share a sync."""
         if self._outgoing is None:
             self._pass_on([batch])
@@ -685,7 +685,9 @@ class Stage:
             return
         batch = batches[0]
         is_own = len(batches) == 1 and batch.incarnation == self._applier.incarnation
-        if is_own and isinstance(batch, Computed) and not batch.time_ms:  # the mailbox is faster
+        if (
+            is_own and isinstance(batch, ExecutedBatch) and not batch.time_ms
+        ):  # the mailbox is faster
             self._proposer.stop_growing()
             consensus.propose(batch.start, batch.batch, batch.count, batch.payload)
         else:

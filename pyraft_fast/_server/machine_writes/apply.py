@@ -24,7 +24,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._native._entry import Header
 from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast._server.apply.change_set import ChangeSet
+from pyraft_fast._server.machine_writes.change_set import ChangeSet
 from pyraft_fast.errors import RaftException
 
 

@@ -34,13 +34,13 @@ class Sessions:
         self._known: dict[int, _Session] = {}
         self._removed: frozenset[int] = frozenset()
 
-    def judge(self, origin: int, start: int, batch: int) -> int:
+    def judge(self, incarnation: int, start: int, batch: int) -> int:
         """Classify an entry, and record it if it is FRESH. Incarnation 0 has no session."""
-        if origin == 0:
+        if incarnation == 0:
             return FRESH
-        if self._removed and origin in self._removed:
+        if self._removed and incarnation in self._removed:
             return STALE
-        known = self._known.get(origin)
+        known = self._known.get(incarnation)
         if known is not None and start == known.start:
             last = known.last
             if batch == last + 1:
@@ -49,7 +49,7 @@ class Sessions:
             return DUPLICATE if batch <= last else GAP
         if known is None or start > known.start:
             if batch == thresholds.first_batch_number:
-                self._known[origin] = _Session(start, batch)
+                self._known[incarnation] = _Session(start, batch)
                 return FRESH
             return GAP
         return STALE
@@ -57,23 +57,23 @@ class Sessions:
     def judge_all(self, batches: Sequence[Sequence[int]]) -> int:
         """Classify the batches of a change set, and record them if all are FRESH."""
         before = self.copy()
-        for origin, start, batch, _ in batches:
-            if self.judge(origin, start, batch) != FRESH:
+        for incarnation, start, batch, _ in batches:
+            if self.judge(incarnation, start, batch) != FRESH:
                 self.replace(before)
                 return STALE
         return FRESH
 
-    def last(self, origin: int, start: int) -> int:
+    def last(self, incarnation: int, start: int) -> int:
         """The number of a session's last applied batch, or 0."""
-        known = self._known.get(origin)
+        known = self._known.get(incarnation)
         return known.last if known is not None and start == known.start else 0
 
-    def distance(self, origin: int, start: int, batch: int) -> int:
+    def distance(self, incarnation: int, start: int, batch: int) -> int:
         """1 for the batch that is next in its session; less for one that cannot take effect."""
-        known = self._known.get(origin)
-        if (known is not None and start < known.start) or origin in self._removed:
+        known = self._known.get(incarnation)
+        if (known is not None and start < known.start) or incarnation in self._removed:
             return 0
-        return batch - (self.last(origin, start) or thresholds.first_batch_number - 1)
+        return batch - (self.last(incarnation, start) or thresholds.first_batch_number - 1)
 
     def reject_removed(self, removed: Iterable[int]) -> None:
         """Reject all further entries from removed incarnations."""
@@ -82,12 +82,21 @@ class Sessions:
     def keep(self, incarnations: Iterable[int]) -> None:
         """Forget the sessions of all other incarnations."""
         stay = set(incarnations)
-        self._known = {origin: session for origin, session in self._known.items() if origin in stay}
+        self._known = {
+            incarnation: session
+            for incarnation, session in self._known.items()
+            if incarnation in stay
+        }
 
     def replace(self, known: Mapping[int, tuple[int, int]]) -> None:
         """Restore the sessions from a snapshot."""
-        self._known = {origin: _Session(pair[0], pair[1]) for origin, pair in known.items()}
+        self._known = {
+            incarnation: _Session(pair[0], pair[1]) for incarnation, pair in known.items()
+        }
 
     def copy(self) -> dict[int, tuple[int, int]]:
         """A copy for a snapshot."""
-        return {origin: (session.start, session.last) for origin, session in self._known.items()}
+        return {
+            incarnation: (session.start, session.last)
+            for incarnation, session in self._known.items()
+        }

@@ -20,7 +20,7 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._native._system import interrupt
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.stage.takeover import BUSY
+from pyraft_fast._server.time_limits.takeover import BUSY
 from pyraft_fast.errors import CommandError
 
 BUSY_SECONDS: Final = 0.25  # between the notes during a slow write

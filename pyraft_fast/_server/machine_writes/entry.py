@@ -13,13 +13,13 @@ from pyraft_fast._commands.state.results import (
     pack_change_set,
     pack_results,
 )
-from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._native._entry import ANY_SENDER
-from pyraft_fast._server.writes.calls import Calls, CallTally
+from pyraft_fast._server.machine_writes.routing import Calls, CallTally
 from pyraft_fast.errors import RaftException, check
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
-EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
+EMPTY_ENTRY: Final = ExecutedBatch(0, 0, 0, 0, 0, b"")
 
 Phase: TypeAlias = Literal[
     "queued", "computing", "open", "early", "in parts", "proposed", "handed off", "ended"
@@ -90,7 +90,7 @@ NO_PROGRESS: Final = Progress(0, 0.0)
 class Staged(CallTally):
     """A batch, any that have joined it, and their results. The tally is that of the first."""
 
-    def __init__(self, batch: Uncomputed) -> None:
+    def __init__(self, batch: BatchToExecute) -> None:
         self.phase: Phase = QUEUED
         self.batch = batch
         self.key: Key = batch.incarnation, batch.start, batch.batch
@@ -177,7 +177,7 @@ class Staged(CallTally):
             return []
         return [[sent.incarnation, sent.start, sent.batch, sent.count] for sent in self.batches]
 
-    def entry_with(self, header: ResultHeader) -> Computed:
+    def entry_with(self, header: ResultHeader) -> ExecutedBatch:
         """The log entry. It is named after its first batch, unless it has several senders."""
         key = self.key
         count = 1
@@ -187,4 +187,4 @@ class Staged(CallTally):
             pieces.append(batch.payload)
             if batch.incarnation != self.batch.incarnation:
                 key = ANY_SENDER, 0, 0
-        return Computed(*key, count, header.since_ms, b"".join(pieces))
+        return ExecutedBatch(*key, count, header.since_ms, b"".join(pieces))

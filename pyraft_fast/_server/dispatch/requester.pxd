@@ -7,7 +7,7 @@ cdef Queue NO_READS
 cdef double EVER
 
 
-cdef class Origin:
+cdef class Requester:
     cdef readonly Py_ssize_t waiting
     cdef readonly Queue reads
     cdef readonly Py_ssize_t queued_count
@@ -20,7 +20,7 @@ cdef class Origin:
     cdef public bytearray out
     cdef public bint writing_paused
 
-    cdef _init_origin(self)
+    cdef _init_requester(self)
     cpdef expect(self, Py_ssize_t count)
     cdef wrote(self, long long serial, Py_ssize_t count)
     cdef piggybacked(self, BoundCommand command)
@@ -28,12 +28,12 @@ cdef class Origin:
     cpdef queue_read(self, group, BoundCommand command, words)
     cpdef bint may_read(self) except -1
     cdef pop_read(self, BoundCommand command)
-    cdef take(self, value, source)
+    cdef add_reply(self, value, source)
     cpdef wake(self, list senders_to_flush)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
-    cpdef settle(self)
+    cpdef flush_replies(self)
 
 
-@cython.locals(origin=Origin, woken=list)
-cpdef settle_all(list senders_to_flush)
+@cython.locals(requester=Requester, woken=list)
+cpdef flush_all(list senders_to_flush)

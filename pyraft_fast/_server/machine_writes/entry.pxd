@@ -1,7 +1,7 @@
 cimport cython
 
 from pyraft_fast._commands.state.results cimport Result
-from pyraft_fast._server.writes.calls cimport BatchedCall, CallTally
+from pyraft_fast._server.machine_writes.routing cimport BatchedCall, CallTally
 
 
 @cython.final

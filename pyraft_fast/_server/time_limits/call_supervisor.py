@@ -35,8 +35,8 @@ from pyraft_fast._native._system import MARK_BYTES, CallMark, report_crashes
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.stage.read_suspects import ReadSuspects
-from pyraft_fast._server.stage.suspects import (
+from pyraft_fast._server.time_limits.read_suspects import ReadSuspects
+from pyraft_fast._server.time_limits.suspects import (
     GUILTY_COMMAND_SECONDS,
     QUICK_MS_MAX,
     TIMER_FOR,
@@ -44,10 +44,10 @@ from pyraft_fast._server.stage.suspects import (
     Suspects,
     stuck_error,
 )
-from pyraft_fast._server.stage.takeover import BUSY
-from pyraft_fast._server.stage.trials import Trials
-from pyraft_fast._server.stage.watchdog import Watchdog
-from pyraft_fast._server.stage.watches import where
+from pyraft_fast._server.time_limits.takeover import BUSY
+from pyraft_fast._server.time_limits.trials import Trials
+from pyraft_fast._server.time_limits.watchdog import Watchdog
+from pyraft_fast._server.time_limits.watches import where
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 
@@ -100,7 +100,7 @@ class CallSupervisor:
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
-        if not self._executor.codes:
+        if not self._executor.schema_checksums:
             return
         path = NodeFile.CALL.path(self._settings.folder, self._host.nid)
         try:

@@ -7,9 +7,9 @@ from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.apply.applier cimport Applier
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, Times
-from pyraft_fast._server.stage.call_supervisor cimport CallSupervisor
-from pyraft_fast._server.stage.staged cimport Progress, Staged
-from pyraft_fast._server.writes.calls cimport BatchedCall
+from pyraft_fast._server.time_limits.call_supervisor cimport CallSupervisor
+from pyraft_fast._server.machine_writes.entry cimport Progress, Staged
+from pyraft_fast._server.machine_writes.routing cimport BatchedCall
 
 cdef Py_ssize_t ITEM_BYTES
 

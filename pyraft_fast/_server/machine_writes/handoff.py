@@ -17,10 +17,10 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.state.computed import Delegation, ResultHeader
-from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.stage.staged import HANDED_OFF, Key, Staged
+from pyraft_fast._server.machine_writes.entry import HANDED_OFF, Key, Staged
 from pyraft_fast._server.writes.propose import Proposer
 
 RETURNED_SECONDS: Final = 1.0  # that the leader pauses for such a batch
@@ -46,11 +46,11 @@ class Handoff:
 
     # On the leader
 
-    def give_back(self, staged: Staged, entry_id: bytes) -> Computed:
+    def give_back(self, staged: Staged, entry_id: bytes) -> ExecutedBatch:
         """Return a batch to its own node, by the entry that this makes."""
         return self._pause_for(staged, staged.key, ResultHeader(entry_id))
 
-    def delegate(self, staged: Staged, entry_id: bytes) -> Computed:
+    def delegate(self, staged: Staged, entry_id: bytes) -> ExecutedBatch:
         """Like `give_back`, for a newer node. Whatever the calls have done here is dropped."""
         batch = staged.batch
         delegation = Delegation(
@@ -63,11 +63,11 @@ class Handoff:
         incarnations = {member.nid: member.incarnation for member in self._applier.members.members}
         return self._pause_for(staged, (incarnations.get(staged.newer_nid, 0), 0, 0), header)
 
-    def _pause_for(self, staged: Staged, key: Key, header: ResultHeader) -> Computed:
+    def _pause_for(self, staged: Staged, key: Key, header: ResultHeader) -> ExecutedBatch:
         staged.enter(HANDED_OFF)
         staged.is_barrier = True
         staged.header = header
-        staged.entry = Computed(*key, 1, 0, header.encode())
+        staged.entry = ExecutedBatch(*key, 1, 0, header.encode())
         self.extend_pause()
         self._loop.call_later(RETURNED_SECONDS, self._end_pause, staged)
         return staged.entry
@@ -86,7 +86,7 @@ class Handoff:
 
     # On every node that applies such an entry
 
-    def receive(self, key: Key, header: ResultHeader, leads: bool) -> Uncomputed | None:
+    def receive(self, key: Key, header: ResultHeader, leads: bool) -> BatchToExecute | None:
         """The batch that the leader has returned or delegated, if this node has to compute it."""
         own_session = self._applier.incarnation, self._proposer.start
         if header.results:
@@ -94,7 +94,7 @@ class Handoff:
             if (delegation.incarnation, delegation.start) == own_session:
                 self._proposer.returned(delegation.batch)  # it then gathers larger batches
             nid, *batch = delegation
-            return Uncomputed(*batch) if nid == self._nid else None  # type: ignore[arg-type]
+            return BatchToExecute(*batch) if nid == self._nid else None  # type: ignore[arg-type]
         incarnation, start, number = key
         if (incarnation, start) != own_session or leads:
             return None

@@ -2,7 +2,7 @@ cimport cython
 
 from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._system cimport CallMark
-from pyraft_fast._server.stage.watches cimport ReadWatch, WriteWatch
+from pyraft_fast._server.time_limits.watches cimport ReadWatch, WriteWatch
 
 cdef object packb, crc32
 cdef unsigned int READ_LIMIT_MS

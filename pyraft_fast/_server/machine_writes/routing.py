@@ -35,7 +35,7 @@ class CallTally:
     """The calls in one batch. Its own node and the leader's stage must count them alike."""
 
     def clear_tally(self) -> None:
-        self.code = 0  # unless it has to pass the leader's stage; see `pipe.Uncomputed`
+        self.code = 0  # unless it has to pass the leader's stage; see `pipe.BatchToExecute`
         self.calls = 0
         self.has_watched_call = False  # no call behind it could know whether it will run
         self.changes_meaning = False  # a command may change what the calls behind it do

@@ -20,7 +20,13 @@ from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import System
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.stage.watches import HandlerWatch, ReadWatch, Watch, WriteWatch, where
+from pyraft_fast._server.time_limits.watches import (
+    HandlerWatch,
+    ReadWatch,
+    Watch,
+    WriteWatch,
+    where,
+)
 
 logger = get_logger(__name__)
 

@@ -11,10 +11,10 @@ cdef class Sessions:
     cdef frozenset _removed
 
     @cython.locals(known=_Session, last=cython.ulonglong)
-    cpdef judge(self, origin, unsigned long long start, unsigned long long batch)
+    cpdef judge(self, incarnation, unsigned long long start, unsigned long long batch)
     @cython.locals(known=_Session)
-    cpdef last(self, origin, unsigned long long start)
+    cpdef last(self, incarnation, unsigned long long start)
     @cython.locals(known=_Session)
-    cpdef long long distance(self, origin, unsigned long long start, batch) except? -1
+    cpdef long long distance(self, incarnation, unsigned long long start, batch) except? -1
     @cython.locals(session=_Session)
     cpdef dict copy(self)

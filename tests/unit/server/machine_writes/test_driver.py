@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 
-from pyraft_fast._ipc.pipe import Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast.future import Future
@@ -23,7 +23,7 @@ def test_earlier_copies_of_batches_in_flight_cause_no_new_ones(tmp_path: Path) -
 
         def send_and_skip() -> None:
             for number in numbers:
-                shard.stage.add(Uncomputed(78, 1, number, 1, 1, payload))
+                shard.stage.add(BatchToExecute(78, 1, number, 1, 1, payload))
             while len(sent) < len(numbers):
                 shard.stage.run()
             for number in numbers:
@@ -53,7 +53,7 @@ def test_writes_do_not_join_an_entry_that_the_stage_has_sent_since(tmp_path: Pat
             write()
             assert len(added) == 1
             own = shard.applier.incarnation, shard.proposer.start
-            shard.stage.add(Uncomputed(*own, 99, 1, 1, batch.take()))
+            shard.stage.add(BatchToExecute(*own, 99, 1, 1, batch.take()))
             shard.stage.run()
             write()
             assert len(added) == 1

@@ -12,7 +12,7 @@ import pytest
 
 from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._server.stage import watchdog
+from pyraft_fast._server.time_limits import watchdog
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually
 
@@ -127,7 +127,7 @@ def test_limits_still_hold_after_a_warning_has_failed(node, monkeypatch, caplog)
 def test_a_late_interruption_hits_no_other_code_and_profilers_still_work():
     program = """if True:
         import operator, sys, unittest.mock
-        from pyraft_fast._server.stage.watches import HandlerWatch
+        from pyraft_fast._server.time_limits.watches import HandlerWatch
         watch = HandlerWatch(unittest.mock.Mock())
         watch.command = "photos.count"
         # No Python code runs between these two calls.

@@ -1,6 +1,6 @@
 """The order of one sender's commands, from their admission to their answers.
 
-Batches and reads report to the origin through its methods. Nothing else changes its fields.
+Batches and reads report to the requester through its methods. Nothing else changes its fields.
 Example: a client sends `SET a 1`, `GET a` and, a turn later, `GET b`. The SET is in a batch
 (`wrote`) and the first GET piggybacks on it (`piggybacked`). The second is queued (`queue_read`),
 and may run only when both are answered (`may_read`).
@@ -20,13 +20,13 @@ Reads: TypeAlias = "Queue[tuple[Any, BoundCommand, Any]]"  # (group, command, wo
 NO_READS: Final[Reads] = Queue()  # most calls and transactions never need a queue
 
 
-class Origin:
+class Requester:
     """A connection, an in-process call or a transaction."""
 
     def __init__(self) -> None:
-        self._init_origin()
+        self._init_requester()
 
-    def _init_origin(self) -> None:
+    def _init_requester(self) -> None:
         """Set the fields. Compiled subclasses can call this far more cheaply than `__init__`."""
         self.waiting = 0  # commands without an answer
         self.reads: Reads = NO_READS  # the newest of them, which wait for a round
@@ -74,7 +74,7 @@ class Origin:
         return self.waiting == self.reads.size
 
     def pop_read(self, command: BoundCommand) -> None:
-        """The oldest queued read runs now, and `take` follows."""
+        """The oldest queued read runs now, and `add_reply` follows."""
         self.reads.popleft()
         self.queued_count -= command.read_count
         self.noop_writes -= command.write
@@ -86,22 +86,22 @@ class Origin:
         self.queued_count = self.noop_writes = 0
         return reads
 
-    def take(self, value: object, source: object) -> None:
+    def add_reply(self, value: object, source: object) -> None:
         """Answer the oldest unanswered command; `source` is the command that made the answer."""
         self.waiting -= 1
         self.deliver(value, source)
 
     def refuse(self, error: RaftException) -> None:
         """Answer the oldest unanswered command with an error that is not its handler's."""
-        self.take(error, None)
+        self.add_reply(error, None)
 
-    def wake(self, senders_to_flush: list[Origin]) -> None:
-        """Have `settle` called at the end of this turn."""
+    def wake(self, senders_to_flush: list[Requester]) -> None:
+        """Have `flush_replies` called at the end of this turn."""
         if not self.needs_flush:
             self.needs_flush = True
             senders_to_flush.append(self)
 
-    def settle(self) -> None:
+    def flush_replies(self) -> None:
         """Pass the answers on, and go on with further commands."""
         self.needs_flush = False
         self.proceed()
@@ -112,9 +112,9 @@ class Origin:
         """Keep an answer. Handlers may be running."""
 
     def proceed(self) -> None:
-        """Do the work of `settle`."""
+        """Do the work of `flush_replies`."""
 
-    def lapse(self, error: RaftException) -> None:
+    def drop_replies(self, error: RaftException) -> None:
         """Drop the answers: they must not leave this node."""
 
     def crowded(self) -> bool:
@@ -122,10 +122,10 @@ class Origin:
         return False
 
 
-def settle_all(senders_to_flush: list[Origin]) -> None:
-    """Settle the origins that were woken, and those that they wake in turn."""
+def flush_all(senders_to_flush: list[Requester]) -> None:
+    """Settle the requesters that were woken, and those that they wake in turn."""
     while senders_to_flush:
         woken = senders_to_flush[:]
         senders_to_flush.clear()
-        for origin in woken:
-            origin.settle()
+        for requester in woken:
+            requester.flush_replies()

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._ipc.call_mark import RunningCall
 from pyraft_fast._ipc.system import System
-from pyraft_fast._server.stage.suspects import (
+from pyraft_fast._server.time_limits.suspects import (
     ENDLESS_LIMIT_SECONDS,
     REPORT_SECONDS_MAX,
     CallId,
