@@ -184,7 +184,7 @@ def proposal_of(one: pipe.BatchToExecute | pipe.ExecutedBatch) -> Proposal:
     if isinstance(one, pipe.ExecutedBatch):
         proposal.time_ms = one.time_ms
     else:
-        proposal.code, proposal.traces = one.code, one.traces
+        proposal.code, proposal.traces = one.schema_checksum, one.traces
     return proposal
 
 

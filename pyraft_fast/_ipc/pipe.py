@@ -57,23 +57,23 @@ class Propose(ToConsensus):
 
 
 class BatchToExecute(ToConsensus):
-    """A batch on its way to the leader's stage, through the pipes of both nodes.
+    """A batch on its way to the leader's pipeline, through the pipes of both nodes.
 
-    `code` stands for the types of its calls to machines, and is never 0. `traces` is empty, or
-    msgpack with the `traceparent` of some calls, by their positions.
+    `schema_checksum` stands for the types of its calls to machines, and is never 0. `traces` is
+    empty, or msgpack with the `traceparent` of some calls, by their positions.
     """
 
     incarnation: Unsigned
     start: Unsigned
     batch: Unsigned
     count: Unsigned
-    code: Unsigned
+    schema_checksum: Unsigned
     payload: bytes
     traces: bytes = b""
 
 
 class ExecutedBatch(ToConsensus):
-    """Any node's batch, as it leaves the stage. It is stamped `time_ms`, if that is possible."""
+    """Any node's batch, as it leaves the pipeline. It is stamped `time_ms`, if possible."""
 
     incarnation: Unsigned
     start: Unsigned

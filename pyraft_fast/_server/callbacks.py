@@ -60,7 +60,8 @@ class Callbacks:
 
     def stop(self, timeout: float | None) -> bool:
         """Finish the queued callbacks and stop. Returns False after `timeout` seconds."""
-        thread, self._thread = self._thread, None
+        thread = self._thread
+        self._thread = None
         if thread is None:
             return True
         self._events.put(None)

@@ -13,7 +13,9 @@ class DeferredCall:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, action: Callable[[], None], seconds: float = 0.0
     ) -> None:
-        self._loop, self._action, self._seconds = loop, action, seconds
+        self._loop = loop
+        self._action = action
+        self._seconds = seconds
         self._handle: asyncio.Handle | None = None
         self.is_due = False
         self.asked_at = 0.0  # in the loop's time, if there is a delay

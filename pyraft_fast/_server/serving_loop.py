@@ -28,7 +28,8 @@ class ServingLoop:
 
     def run(self, callback: Callable[..., object], *arguments: Any) -> None:
         """Call a function now, as a marked callback."""
-        was_in_callback, self.is_in_callback = self.is_in_callback, True
+        was_in_callback = self.is_in_callback
+        self.is_in_callback = True
         try:
             callback(*arguments)
         except Exception as error:

@@ -49,7 +49,8 @@ class ShardState:
         """Stop the node with an error. Only the first call counts."""
         if self.has_failed:
             return
-        self.has_failed = self._host.command_gate.loading = True
+        self.has_failed = True
+        self._host.command_gate.loading = True
         if self.is_stopping:  # it stops anyway, but must apply and save nothing more
             self._host.log_error(text)
         elif not self.started.done():

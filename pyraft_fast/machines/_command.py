@@ -19,7 +19,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
-from pyraft_fast.machines._execution.runner import CommandRun, GapScreen, VersionSwitch
+from pyraft_fast.machines._execution.runner import CommandRun, MissingDefaultCheck, VersionSwitch
 from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
@@ -44,9 +44,9 @@ class MachineCommand:
         self._newest_version = max(self._methods)
         self.newest = self._methods[self._newest_version]
         self.runs = {version: self._make_run(version) for version in self._methods}
-        self._leasts = {version: method.least for version, method in self._methods.items()}
+        self._arguments_min = {version: method.least for version, method in self._methods.items()}
         self._switch = VersionSwitch(
-            name, lineage, executor, self.runs, self._leasts, self._check_count
+            name, lineage, executor, self.runs, self._arguments_min, self._check_count
         )
 
     def spec(self) -> list[Any]:
@@ -56,19 +56,20 @@ class MachineCommand:
         methods = self._methods
         is_write = any(method.is_write for method in methods.values())
         if is_write:
-            code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
+            schema_checksum = 1 + checksum(
+                [[at, lineage.releases[at].types[name]] for at in methods]
+            )
             for spelling in self.usual_spellings():
-                self._executor.writes[spelling] = self._switch.find
-                self._executor.schema_checksums[spelling] = code
+                self._executor.add_write(spelling, self._switch.find, schema_checksum)
         if any(form.traits.has_secrets for method in methods.values() for form in method.forms):
             self._executor.secrets[name] = self._is_secret
         earlier = {version: self._handler(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
             mark(newest, stated=DeclaredVersion(version, earlier))
-        is_open = any(method.more is not None for method in methods.values())
-        most = 0 if is_open else max(method.most for method in methods.values())
-        return [newest, "we" if is_write else "r", min(self._leasts.values()), most]
+        is_variadic = any(method.more is not None for method in methods.values())
+        most = 0 if is_variadic else max(method.most for method in methods.values())
+        return [newest, "we" if is_write else "r", min(self._arguments_min.values()), most]
 
     def usual_spellings(self) -> list[str]:
         """The spellings that are found without being converted. Redis clients send capitals."""
@@ -129,7 +130,7 @@ class MachineCommand:
         if release is lineage.newest:  # the caller expects its own classes
             run.own_name = method.pinned
         if method.is_write and version > 1:
-            run.screen = _screen(method)
+            run.screen = _missing_default_check(method)
         return run
 
     def _reader(self, method: Method, parameter: Parameter) -> Callable[..., Any]:
@@ -188,7 +189,7 @@ class MachineCommand:
             logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
         except CommandError:
             return NotImplemented
-        answer = self._executor.dry_run(run.dry_run, with_words(words, logged))
+        answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
         if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
             self._executor.idle.discard(self._name)
         return answer
@@ -214,7 +215,7 @@ class MachineCommand:
             if source_of(words) is PROGRAM:
                 prepare(words)
             else:  # a client takes the call to the next node if a validator hangs on this one
-                self._executor.run_read(check, words)
+                self._executor.guard.run_remote_read(check, words)
 
         def if_needed(words: list[Any]) -> None:
             if preparation.is_needed(words):
@@ -226,12 +227,12 @@ class MachineCommand:
         return if_needed if preparation.has_intakes else None
 
 
-def _screen(method: Method) -> GapScreen | None:
+def _missing_default_check(method: Method) -> MissingDefaultCheck | None:
     """None if no argument of a command has a generated default."""
     forms = [parameter.form for parameter in method.parameters]
     more = method.more.form if method.more else None
     is_needed = any(form.has_generated for form in (*forms, more) if form)
-    return GapScreen(forms, more) if is_needed else None
+    return MissingDefaultCheck(forms, more) if is_needed else None
 
 
 def waiting(
@@ -264,20 +265,22 @@ def waiting(
         nothing.seconds,
         run.answer(nothing.otherwise),
         takes=is_write,
-        room=lambda key, value: int(_finds(run, executor, words, is_write)),
+        room=lambda key, value: int(_can_finish(run, executor, words, is_write)),
         share=share,
     )
 
 
-def _finds(run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool) -> bool:
+def _can_finish(
+    run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool
+) -> bool:
     """Whether a blocked command could finish now."""
     try:
         if executor is None or (source_of(words) is PROGRAM and not is_write):
             answer = run.read(words)
         elif is_write:
-            answer = executor.dry_run(run.dry_run, words)
+            answer = executor.guard.dry_run(run.dry_run, words)
         else:  # a client takes the call to the next node if it crashes or hangs on this one
-            answer = executor.run_read(run, words)
+            answer = executor.guard.run_remote_read(run, words)
     except Exception:  # wake the caller, so that it gets the error
         return True
     return not isinstance(answer, Wait)

@@ -9,7 +9,6 @@ from typing import Any, Protocol, TypeVar, cast
 
 from pyraft_fast._commands.state.results import store_change
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._legacy.machines.earlier_rules import rules_of
 from pyraft_fast._legacy.machines.levels import EarlierLevels
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
@@ -71,10 +70,9 @@ class Machines:
         )
         self.feed = Feed(self._transaction)
         node.store.changes.on_replaced = self.feed.replaced
-        self._executor = MachineExecutor(self._transaction, self._find_part)
-        self.versions = Registry(self._transaction, self._executor, self._earlier_levels)
-        self._executor.steps = self.versions
-        self._parts: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
+        self._executor = MachineExecutor(self._transaction, self._find_view, lambda: self.versions)
+        self.versions: Registry = Registry(self._transaction, self._executor, self._earlier_levels)
+        self._views: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
         self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
         self.methods: dict[str, Method] = {}  # the newest version of each command
@@ -122,19 +120,25 @@ class Machines:
         )
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
+        self._add_stores(lineage)
+        self._add_commands(lineage)
+
+    def _add_stores(self, lineage: Lineage) -> None:
+        """Record through which view each version of a machine sees each of its stores."""
         releases = lineage.releases.values()
-        self._executor.schema_checksums[COMPUTED_STEP] = 0
         for release in releases:
-            self._executor.timer_writes.update(
-                timer.name for timer in release.shape.timers.values()
-            )
+            self._executor.add_machine(timer.name for timer in release.shape.timers.values())
             self._others[id(release.machine)] = OtherMachine(release.machine)
             for view in (release.machine._fields, *release.tables.values()):
-                self._parts.setdefault(view.title, (lineage, {}))[1][release.version] = view
+                self._views.setdefault(view.title, (lineage, {}))[1][release.version] = view
                 if len(releases) == 1:
-                    self._executor.sole_parts[view.title] = view
+                    self._executor.add_sole_view(view)
                 else:
                     self._node.store.changes.on_expired[view.title] = partial(self._expired, view)
+
+    def _add_commands(self, lineage: Lineage) -> None:
+        """Put every command that any version of a machine has into the handler table."""
+        releases = lineage.releases.values()
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor)
@@ -192,9 +196,9 @@ class Machines:
     def _random(self) -> random.Random:
         return self._node.random if self._transaction.captured is None else self._executor.random
 
-    def _find_part(self, title: str) -> StoreView | None:
+    def _find_view(self, title: str) -> StoreView | None:
         """The part through which the class in charge sees a store."""
-        owner = self._parts.get(title)
+        owner = self._views.get(title)
         if owner is None:
             return None
         lineage, parts = owner
@@ -202,7 +206,7 @@ class Machines:
 
     def _expired(self, view: StoreView, name: str) -> None:
         """Report an expiry through the class in charge, since the key has that class's meaning."""
-        in_charge = self._find_part(view.title)
+        in_charge = self._find_view(view.title)
         (view if in_charge is None else in_charge).expired(name)
 
     def earlier_parts(self, kind: type[Machine]) -> list[StoreView]:

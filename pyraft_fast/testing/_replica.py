@@ -193,7 +193,7 @@ class InProcessReplica(NodeService):
         shard, recorder = self.shard, Recorder(node.store, history, where, saved.done, loop)
         shard.applier.incarnation = number
         shard.applier.trace_with(Tracer(node.store, recorder))
-        shard.stage.failure = history.failure
+        shard.machine_writes.report_failures_with(history.failure)
         shard.dispatch_table.wrap_read = partial(history.wrap_read, loop)
         shard.versions.is_lenient = True  # a test may change a variable that a handler reads
         node.machines.versions.is_driven = False  # see `Cluster._migrate`

@@ -6,30 +6,30 @@ from typing import Final
 
 from tests.sim.bug import Bug, bug
 
-_FITS: Final = "_server.machine_writes.apply:Results.fits"
-_STAGE: Final = "_server.machine_writes.driver:Stage."
+_IS_VALID: Final = "_server.machine_writes.apply:ResultApplier.is_valid"
+_WRITES: Final = "_server.machine_writes."
 _KINDS: Final = ("machines",)
 
 MACHINES: Final[list[Bug]] = [
     bug(
         "computed-from-any-state",
         "an entry takes effect although the one that it builds on was skipped",
-        (_FITS, "header.base != self.state_id", "False"),
+        (_IS_VALID, "header.base != self.state_id", "False"),
     ),
     bug(
         "computed-outlives-item",
         "an entry takes effect after an item that it saw has expired",
-        (_FITS, "not 0 < header.until_ms <= head.time_ms", "True"),
+        (_IS_VALID, "not 0 < header.until_ms <= head.time_ms", "True"),
     ),
     bug(
         "computed-in-another-term",
         "an entry takes effect although a new term has extended a lease that it saw expire",
-        (_FITS, "header.term != head.term", "False"),
+        (_IS_VALID, "header.term != head.term", "False"),
     ),
     bug(
         "computed-ahead-of-time",
         "an entry takes effect before the end of an item that it saw as expired",
-        (_FITS, "header.since_ms <= head.time_ms", "True"),
+        (_IS_VALID, "header.since_ms <= head.time_ms", "True"),
     ),
     bug(
         "replaced-timer-runs",
@@ -39,7 +39,11 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "blind-to-flight",
         "a call does not see the changes of the entries in flight",
-        (f"{_STAGE}_compute", "[*earlier, staged.changes]", "[staged.changes]"),
+        (
+            f"{_WRITES}pipeline:MachineWritePipeline.changes_seen_by",
+            "[*earlier, running.changes]",
+            "[running.changes]",
+        ),
         seeds=20,
         kinds=_KINDS,
     ),
@@ -62,13 +66,13 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "refused-call-counts",
         "calls build on one that its transaction has not run",
-        ("_server.machine_writes.apply:Results.end", "outdate(self._store)", "pass"),
-        (f"{_STAGE}_start", " or staged.has_watched_call", ""),
+        ("_server.machine_writes.apply:ResultApplier.end", "outdate(self._store)", "pass"),
+        (f"{_WRITES}entry:PendingEntry.find_calls", " or self.has_watched_call", ""),
     ),
     bug(
         "leader-drops-argument",
         "a leader with older types computes a newer caller's write",
-        (f"{_STAGE}_start", "if not may_run:", "if False:"),
+        (f"{_WRITES}driver:MachineWriteDriver._start", "if node is SENDER:", "if False:"),
     ),
     bug(
         "unknown-field-dropped",
@@ -78,7 +82,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "parts-without-check",
         "long results take effect although another entry has dropped their first parts",
-        (_FITS, "header.parts and header.parts !=", "False and header.parts !="),
+        (_IS_VALID, "header.parts and header.parts !=", "False and header.parts !="),
     ),
     bug(
         "session-set-back",
@@ -93,6 +97,6 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "hung-write-runs-again",
         "a write whose caller has timed out is started on the next leader too",
-        ("_server.writes.propose:Proposer._for_stage", "batch.ops is None", "False"),
+        (f"{_WRITES}routing:batch_to_execute", "batch.has_timed_out", "False"),
     ),
 ]

@@ -147,7 +147,11 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "slow-timers-hold-all",
         "all due timers run before any other write",
-        ("_server.machine_writes.driver:Stage._run_calls", "staged.skips_timers and", "False and"),
+        (
+            "_server.machine_writes.driver:MachineWriteDriver._run_calls",
+            "entry.skips_timers and",
+            "False and",
+        ),
         seeds=8,
     ),
     bug(

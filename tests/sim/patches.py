@@ -26,7 +26,7 @@ from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.link import requests
-from pyraft_fast._server.machine_writes import driver as stage
+from pyraft_fast._server.machine_writes import driver as write_driver
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.shard import shard
 from pyraft_fast._server.snapshots import loader
@@ -92,7 +92,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield footprint, "time", SimpleNamespace(thread_time=float)
     if "unexpected exception" in shape.features and not IS_COMPILED:
         # Real durations would decide which functions run, and so where the exception strikes.
-        for module in (command_stats, stage):
+        for module in (command_stats, write_driver):
             yield module, "monotonic_ns", lambda: round(simulation.world.now * 1e9) + 1
     if "full memory" in shape.features:
         yield footprint.Footprint, "used_bytes", _used_bytes

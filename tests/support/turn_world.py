@@ -29,6 +29,7 @@ from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode, Rounds, read_group
 from pyraft_fast._server.link.members import NOBODY
+from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.writes.propose import Proposer
@@ -221,7 +222,11 @@ class World:
             call_soon_threadsafe=lambda function, *args: function(*args),
         )
         self.proposer = Proposer(
-            loop, self.senders_to_flush, lambda: self.front.resume(), self.noted("arm")
+            loop,
+            self.senders_to_flush,
+            lambda: self.front.resume(),
+            self.noted("arm"),
+            BatchRouter({}, self.noted("to the leader")),
         )
         self.proposer.new_session(START, self)
         self.proposer.flow.sent_max, self.proposer.flow.unsent_max, self.proposer.flow.bytes_max = (

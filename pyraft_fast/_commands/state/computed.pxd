@@ -1,10 +1,15 @@
 from pyraft_fast._commands.state.results cimport LoggedResult, Result
 
 
+cdef class CallGuard:
+    cpdef run_remote_read(self, run, words)
+    cpdef run_local_read(self, run, words)
+
+
 cdef class Executor:
     cdef readonly dict schema_checksums, secrets
     cdef readonly set timer_writes, idle
-    cdef public object timer_round, dry_run, run_read, watch_read
+    cdef readonly CallGuard guard
 
     cpdef bint is_timer(self, words) except -1
     cpdef begin(self, list in_flight)
@@ -12,5 +17,5 @@ cdef class Executor:
     cpdef tuple end(self)
     cpdef apply(self, words, LoggedResult result)
     cpdef store(self, list changes)
-    cpdef answer(self, words, LoggedResult result, error, bint is_awaited, bint stays_packed)
-    cpdef value_of(self, LoggedResult result, error, bint is_awaited, bint stays_packed)
+    cpdef answer(self, words, LoggedResult result, error, bint is_awaited, bint keeps_types)
+    cpdef value_of(self, LoggedResult result, error, bint is_awaited, bint keeps_types)

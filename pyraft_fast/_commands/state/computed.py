@@ -12,7 +12,7 @@ node may share. The header then lists them, and they take effect together or not
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.results import LoggedResult, Result, StoreChange
@@ -46,7 +46,7 @@ class ResultHeader(NamedTuple):
     batches: Sequence[Sequence[int]] = ()
 
     @property
-    def is_returned(self) -> bool:
+    def is_handoff(self) -> bool:
         """Whether the leader leaves a batch to another node. No such entry takes effect.
 
         That is the batch's own node, unless `results` holds a `Delegation`.
@@ -71,7 +71,7 @@ class Delegation(NamedTuple):
     start: int
     batch: int
     commands: int
-    code: int
+    schema_checksum: int
     payload: bytes
 
 
@@ -122,6 +122,37 @@ class Interrupted(BaseException):
     """Raised inside a command that has reached its time limit. Programs must not catch it."""
 
 
+class NamedRead(Protocol):
+    """Some of the program's code that stores nothing: a read, or the validators of a write."""
+
+    @property
+    def name(self) -> str:
+        """The name of its command."""
+
+    def read(self, words: Any, /) -> Any:
+        """Run the code for one call."""
+
+
+class CallGuard:
+    """Runs the program's code outside the leader's pipeline.
+
+    This base class only calls that code, as tools do. A node uses `CallSupervisor`, which adds time
+    limits and keeps a call that has crashed one node from crashing the next.
+    """
+
+    def dry_run(self, run: Callable[[Any], Any], words: Any) -> Any:
+        """Try a write with `run(words)`. The result is NotImplemented if it needs the log."""
+        return run(words)
+
+    def run_remote_read(self, run: NamedRead, words: Any) -> Any:
+        """Run a read for another process, which would retry it on the next node."""
+        return run.read(words)
+
+    def run_local_read(self, run: NamedRead, words: Any) -> Any:
+        """Run a read for this process."""
+        return run.read(words)
+
+
 class Executor:
     """Runs a node's machines for the serving side. This base class has no machines."""
 
@@ -131,14 +162,12 @@ class Executor:
         # For each command with secrets among its parameters, whether the word at a position is one.
         self.secrets: dict[str, Callable[[int], bool]] = {}
         self.timer_writes: set[str] = set()  # the hidden ones that run timers
-        self.timer_round = 0  # counts the times that this node has called its due timers as leader
         self.idle: set[str] = set()  # the writes whose last call here changed nothing
-        # Runs a write outside the stage, to see whether it needs the log; see `CallSupervisor`.
-        self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)
-        # Runs a read that a connection has sent, which its client may take from node to node.
-        self.run_read: Callable[[Any, Any], Any] = lambda run, words: run.read(words)
-        # Runs any read under its time limit; see `ReadWatch`.
-        self.watch_read: Callable[[Any, Any], Any] = self.run_read
+        self.guard = CallGuard()
+
+    def guard_with(self, guard: CallGuard) -> None:
+        """Put calls under a shard's time limits. The executor is built before any shard."""
+        self.guard = guard
 
     def is_timer(self, words: list[Any]) -> bool:
         """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""
@@ -187,12 +216,12 @@ class Executor:
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         """The answer in a call's result, which may be an error or a `Wait`.
 
         `error` is the call's exception, if it was raised on this node. `is_awaited` says that its
-        caller is here. With `stays_packed`, a value comes as a `PackedAnswer`.
+        caller is here. With `keeps_types`, a value comes as a `PackedAnswer`.
         """
         raise NotImplementedError
 
@@ -201,7 +230,7 @@ class Executor:
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         """Like `answer`, for a call that does not wait."""
         raise NotImplementedError

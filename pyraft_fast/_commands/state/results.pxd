@@ -19,7 +19,6 @@ cdef class Result:
     cdef readonly list changes
     cdef readonly object answer
     cdef public bint is_error
-    cdef public Py_ssize_t changed_before
 
 
 @cython.final

@@ -71,8 +71,6 @@ class Result:
     changes: list[StoreChange]
     answer: Any
     is_error: bool
-    # How many earlier calls of its entry have changed something.
-    changed_before: int
 
 
 def make_delta(change: StoreChange, items: dict[str, Stored], removed: list[str] | None) -> Delta:
@@ -106,7 +104,6 @@ def _result(fields: ResultFields, changes: list[StoreChange], answer: object) ->
     result.changes = changes
     result.answer = answer
     result.is_error = False
-    result.changed_before = 0
     return result
 
 
@@ -138,8 +135,11 @@ def _pack_any(value: object) -> bytes:
 def pack_results(results: dict[int, Result]) -> bytes:
     """Encode the results of an entry that has other commands too, by their positions."""
     pairs = {}
+    changed_before = 0
     for position, result in results.items():
-        pairs[position] = result.changed_before, result.data
+        pairs[position] = changed_before, result.data
+        if result.changes:
+            changed_before += 1
     return encode(pairs)
 
 

@@ -5,7 +5,7 @@ from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._entry cimport Header, header
 from pyraft_fast._native._entry_level cimport begin_entry, end_entry
 from pyraft_fast._server.machine_writes.change_set cimport ChangeSet
-from pyraft_fast._server.machine_writes.apply cimport Results
+from pyraft_fast._server.machine_writes.apply cimport ResultApplier
 from pyraft_fast._server.writes.sessions cimport Sessions
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
@@ -15,7 +15,7 @@ from pyraft_fast._server.writes.batches cimport PiggybackedRead
 from pyraft_fast._server.writes.propose cimport Proposer
 
 cdef int KIND_COMMANDS, KIND_READ
-cdef Py_ssize_t AT_ONCE_MAX, SIGNATURE_AT
+cdef Py_ssize_t AT_ONCE_MAX
 
 
 cdef class Applier:
@@ -39,7 +39,7 @@ cdef class Applier:
     cdef public object _has_others, once
     cdef public object founded_ms
     cdef public Sessions sessions
-    cdef public Results results
+    cdef public ResultApplier results
     cdef CommandStats _once_stats
     cdef public unsigned long long incarnation
     cdef public unsigned long long index
@@ -63,8 +63,11 @@ cdef class Applier:
     cpdef give_way(self)
     @cython.locals(head=Header)
     cpdef record(self, record)
-    @cython.locals(count=cython.longlong, change_set=ChangeSet)
+    @cython.locals(count=cython.longlong)
     cdef _apply_commands(self, Header head, record)
+    cdef dict _known_commands(self)
+    @cython.locals(change_set=ChangeSet)
+    cdef _apply_results(self, Header head, result_header, source)
     @cython.locals(kind=int)
     cdef _apply_control_record(self, Header head, record)
     cdef _check_next(self, Header head)

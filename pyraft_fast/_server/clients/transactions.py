@@ -271,7 +271,7 @@ class Transaction(Requester):
             self._keep(value, source)
         if self._is_pipelined and not self.waiting:
             # The client's next answer may follow in this very batch, so we cannot wait to settle.
-            self.connection.take(self._reply(), None)
+            self.connection.add_reply(self._reply(), None)
             self.connection.wake(self._front.proposer.senders_to_flush)
 
     def _keep(self, value: object, source: object) -> None:
@@ -296,6 +296,9 @@ class Transaction(Requester):
             del self.out[begin:]
             error = f"the answers of a transaction have at most {bounds.reply_bytes_max:,} bytes"
             encode_into(self.out, CommandError(error), proto, command)
+
+    def sender(self) -> Requester:
+        return self.connection
 
     def refuse(self, error: RaftException) -> None:
         """A write's error wins over a read's TRYAGAIN, because the write may have happened."""

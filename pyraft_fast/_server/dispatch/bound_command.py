@@ -55,13 +55,15 @@ class BoundCommand(Signature):
         # `DispatchTable` shares it among commands of the same name.
         self.stats = stats or CommandStats()
         self.target = 0
-        self.connection = self.at_once = False
+        self.connection = False
+        self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
         self.is_built_in = False  # set for the log: it runs none of the program's code
         self.noop: Callable[[Any, Any], Any] | None = None
         self.noop_if: Callable[[Any], bool] | None = None  # which calls may be no-ops, if not all
         self.noop_least = 0  # calls with fewer words never are
-        self.noop_score = self.noop_rest = 0
+        self.noop_score = 0
+        self.noop_rest = 0
         self.estimate_reply: Callable[[Any, Any], int] | None = None
         self.estimate_least = 0
         self.digested: DigestedCommand | None = None  # the wrapper for entries that are digested
@@ -75,7 +77,8 @@ class BoundCommand(Signature):
 
     def follow(self, spec: CommandSpec) -> None:
         Signature.follow(self, spec)
-        self.has_subcommands, self.has_price = bool(spec.subcommands), spec.price is not None
+        self.has_subcommands = bool(spec.subcommands)
+        self.has_price = spec.price is not None
 
     def chosen_by(self, words: Words) -> BoundCommand:
         """The command that runs these words: XREAD without BLOCK, for example, is a plain read."""
@@ -93,8 +96,11 @@ class BoundCommand(Signature):
     def as_read(self, function: Callable[[Any, Any], Any]) -> BoundCommand:
         """A read that runs `function` under the name of this command."""
         command = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
-        command.read, command.target, command.spec = True, self.target, self.spec
-        command.has_subcommands, command.has_price = self.has_subcommands, self.has_price
+        command.read = True
+        command.target = self.target
+        command.spec = self.spec
+        command.has_subcommands = self.has_subcommands
+        command.has_price = self.has_price
         return command
 
     def failing(self, error: RaftException) -> BoundCommand:

@@ -49,7 +49,8 @@ class Times:
 
     def ends(self) -> list[tuple[int, int]]:
         """List the upper bound in ns and the cumulative count of each non-empty bucket."""
-        total, found = 0, []
+        total = 0
+        found = []
         for which, count in sorted(self.counts.copy().items()):
             total += count
             power, step = divmod(which - STEPS, STEPS)
@@ -114,7 +115,8 @@ class Stopwatch:
 
     def report(self, slow_ns: int, on_slow: Slow) -> None:
         """Call `on_slow(took_ns, words, requester)` for each run of at least `slow_ns`."""
-        self.slow_ns, self.on_slow = slow_ns, on_slow
+        self.slow_ns = slow_ns
+        self.on_slow = on_slow
         self.is_exact = slow_ns < TICK_NS
 
     def start(self) -> None:

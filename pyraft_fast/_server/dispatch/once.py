@@ -16,12 +16,13 @@ from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.interfaces import BlockedClients
 
 
 class CommandFinder(Protocol):
     """The part of `DispatchTable` that this module needs."""
 
-    waits: Any
+    waits: BlockedClients
 
     def find_at(self, target: int, name: object) -> BoundCommand | None:
         """Look up the command of a new call."""

@@ -81,9 +81,11 @@ class Requester:
 
     def withdraw_reads(self) -> Reads:
         """Remove and return the queued reads, as if they had not been sent yet."""
-        reads, self.reads = self.reads, NO_READS
+        reads = self.reads
+        self.reads = NO_READS
         self.waiting -= reads.size
-        self.queued_count = self.noop_writes = 0
+        self.queued_count = 0
+        self.noop_writes = 0
         return reads
 
     def add_reply(self, value: object, source: object) -> None:
@@ -107,6 +109,10 @@ class Requester:
         self.proceed()
 
     # For subclasses
+
+    def sender(self) -> Requester:
+        """The client that has sent the commands. A transaction names its connection."""
+        return self
 
     def deliver(self, value: object, source: object) -> None:
         """Keep an answer. Handlers may be running."""

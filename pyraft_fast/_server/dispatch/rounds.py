@@ -39,8 +39,14 @@ class ReadGroup:
 def read_group(level: str, confirmed: bool = False) -> ReadGroup:
     """A group without reads."""
     group = ReadGroup.__new__(ReadGroup)
-    group.level, group.confirmed, group.requesters, group.error = level, confirmed, [], None
-    group.context = group.count = group.asked_ns = group.clock_ms = 0
+    group.level = level
+    group.confirmed = confirmed
+    group.requesters = []
+    group.error = None
+    group.context = 0
+    group.count = 0
+    group.asked_ns = 0
+    group.clock_ms = 0
     group.deadline = 0.0
     return group
 
@@ -82,7 +88,8 @@ class Rounds:
 
     def take(self) -> ReadGroup:
         """Open a new group, and return the previous one."""
-        group, self.open = self.open, read_group(self.open.level)
+        group = self.open
+        self.open = read_group(self.open.level)
         return group
 
 

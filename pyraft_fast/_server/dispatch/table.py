@@ -42,6 +42,7 @@ from pyraft_fast._native._keyspace import DigestedCommand, OutcomeHandler, ReadH
 from pyraft_fast._native._raw_text import ValueFilter, decode_raw
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
+from pyraft_fast._server.dispatch.interfaces import BlockedClients
 from pyraft_fast._server.dispatch.once import wrap_once
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.sharding.interface import (
@@ -53,7 +54,8 @@ from pyraft_fast._server.sharding.interface import (
     slot_checked_entry,
 )
 from pyraft_fast._server.upgrades.versions import Versions
-from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.worker.worker import Worker
 
 SPELLINGS_MAX: Final = 4096
 
@@ -71,33 +73,40 @@ class DispatchTable:
     So are handlers with `@callers_database`; a program's other commands use target 0.
     """
 
-    def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
+    def __init__(
+        self,
+        host: Host,
+        versions: Versions,
+        connection_commands: Commands,
+        answer_machine_write: Handler,
+    ) -> None:
         self._host = host
         self._versions = versions
-        self.waits: Any = None  # `Waits`
+        self.waits: BlockedClients  # set by `attach_waits`
         self.executor = versions.executor
-        self.computed: Handler = partial(fail, TryAgain("the node is starting"))  # see Applier
+        self._answer_machine_write = answer_machine_write
         self.wrap_read: Callable[[Handler], Handler] = lambda run: run  # for a test cluster
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
         self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its commands
         self.unknown = CommandStats()  # counts unknown commands
         self._connection = {
-            name: self._new_command(spec, spec.function) for name, spec in about_connections.items()
+            name: self._new_command(spec, spec.function)
+            for name, spec in connection_commands.items()
         }
         for command in self._connection.values():
-            command.connection, command.at_once = True, command.spec.at_once
+            command.connection = True
+            command.at_once = command.spec.at_once
         self.known: dict[str, BoundCommand] = {}
         self.logged: dict[str, BoundCommand] = {}
         # Wrappers of `logged` for entries that are digested.
         self.digested: dict[str, DigestedCommand] = {}
-        self.for_calls: dict[
-            str, BoundCommand
-        ] = {}  # the cache of `find_at(0, ...)`; any thread may look
-        self._known: dict[int, dict[str, BoundCommand]] = {0: self.for_calls}
-        self._inside: dict[int, dict[str, BoundCommand]] = {}  # as `known`, of other databases
-        self._logged_inside: dict[tuple[int, str], BoundCommand] = {}
-        self._watched: dict[int, Any] = {}
+        # This is the cache of `find_at(0, ...)`. Any thread may look into it.
+        self.for_calls: dict[str, BoundCommand] = {}
+        self._calls_by_target: dict[int, dict[str, BoundCommand]] = {0: self.for_calls}
+        self._known_by_database: dict[int, dict[str, BoundCommand]] = {}
+        self._logged_by_target: dict[tuple[int, str], BoundCommand] = {}
+        self._watched: dict[int, Worker] = {}
         self.version = 0  # grows with every change of a table
         self.value_filter = ValueFilter(self._values_of, SYSTEM_TARGET, EXEC)
         self.router = Router(host.store, host.command_gate, self._changed)
@@ -106,7 +115,7 @@ class DispatchTable:
         for worker_offset in host.worker_map:
             self._watch(worker_offset)
 
-    def attach_waits(self, waits: Any) -> None:
+    def attach_waits(self, waits: BlockedClients) -> None:
         """Hand blocking commands to the front's `Waits`, which is built after this table."""
         self.waits = waits
 
@@ -116,7 +125,7 @@ class DispatchTable:
 
     def known_at(self, target: int) -> dict[str, BoundCommand]:
         """The `known` cache of a database. Callers may keep it; it is never replaced."""
-        return self._inside.setdefault(target, {}) if target else self.known
+        return self._known_by_database.setdefault(target, {}) if target else self.known
 
     def find(self, name: str, target: int = 0) -> BoundCommand | None:
         """Look up a client's command, ignoring case. Returns None if it is unknown."""
@@ -150,12 +159,13 @@ class DispatchTable:
         """Look up a new call in one worker's table."""
         if not isinstance(name, str):
             return None
-        known = self._known.get(target)
+        known = self._calls_by_target.get(target)
         command = known.get(name) if known is not None else None
         return command or self._resolve(target, name)
 
     def _resolve(self, target: int, name: str) -> BoundCommand | None:
-        version, worker = self.version, worker_of(target)
+        version = self.version
+        worker = worker_of(target)
         spec = self._spec(worker, name)
         if spec is None:
             error = self._versions.elsewhere(worker, name)
@@ -182,7 +192,7 @@ class DispatchTable:
         if is_unstated and not spec.is_wrapper and target != NOWHERE and database_of(target):
             self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, database_of(target))
         command = self._for_calls(spec, target if spec.follows_select else worker)
-        self._cache(self._known.setdefault(target, {}), name, command, version)
+        self._cache(self._calls_by_target.setdefault(target, {}), name, command, version)
         return command
 
     def _group_refusal(self, spec: CommandSpec) -> RaftException | None:
@@ -197,33 +207,47 @@ class DispatchTable:
         """The command for new calls. A write's function runs only if another handler calls it."""
         run = spec.function
         if spec.logged:
-            run = self._inside_of(target, self._writing(spec, target))
+            run = self._in_database(target, self._writing(spec, target))
         elif not spec.local:
             run = self._host.store.changes.observed_read(spec, self._reading(spec, run, target))
             run = self._bind(spec, target, run, writes=False)
         else:
-            run = self._inside_of(target, self._reading(spec, run, target))
+            run = self._in_database(target, self._reading(spec, run, target))
         command = self._new_command(spec, _with_text(spec, run))
-        command.target, command.route = target, self.router.route_of(spec)
+        command.target = target
+        command.route = self.router.route_of(spec)
         if spec.is_long is not None:
             command.is_long = partial(spec.is_long, self._host.store.databases.at(target))
         if spec.logged:
-            if spec.idle is not None:
-                idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
-                idle = self._reading(spec, idle, target)
-                command.noop = self._bind(spec, target, _with_text(spec, idle), writes=False)
-            if spec.weigh is not None:
-                command.estimate_reply = self._inside_of(target, spec.weigh)
-            command.noop_if, command.noop_least = spec.idle_if, spec.idle_least
-            command.estimate_least, command.prepare = spec.weigh_least, spec.prepare
-            if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
-                command.prepare = partial(self._need_level, spec.name, spec.level_for)
-                command.prepare_if = spec.level_for
-            if spec.grows is not False:
-                command.grows = partial(may_grow, spec, self._host)
+            self._add_write_checks(command, spec, target)
         if spec.is_blocking:
             return self._waiting(command, spec.waits_if)
         return wrap_once(self, command, self._host.store) if spec.function is do_once else command
+
+    def _add_write_checks(self, command: BoundCommand, spec: CommandSpec, target: int) -> None:
+        """Give a write the functions that look at a call before it enters the log."""
+        # Would it change nothing, so that it can be answered without the log?
+        if spec.idle is not None:
+            idle = partial(_on_copy, spec.idle) if spec.source is Source.HANDLER else spec.idle
+            idle = self._reading(spec, idle, target)
+            command.noop = self._bind(spec, target, _with_text(spec, idle), writes=False)
+        command.noop_if = spec.idle_if
+        command.noop_least = spec.idle_least
+
+        # How large will its reply be?
+        if spec.weigh is not None:
+            command.estimate_reply = self._in_database(target, spec.weigh)
+        command.estimate_least = spec.weigh_least
+
+        # Are its arguments valid, and do all nodes understand them?
+        command.prepare = spec.prepare
+        if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
+            command.prepare = partial(self._need_level, spec.name, spec.level_for)
+            command.prepare_if = spec.level_for
+
+        # Must it be refused when memory is full?
+        if spec.grows is not False:
+            command.grows = partial(may_grow, spec, self._host)
 
     def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
         error = self._versions.need(level_for(words), name)
@@ -234,7 +258,7 @@ class DispatchTable:
         """Look up a command from the log. Returns None if this node lacks it."""
         if not isinstance(name, str):
             return None
-        if target and (known := self._logged_inside.get((target, name))) is not None:
+        if target and (known := self._logged_by_target.get((target, name))) is not None:
             return known
         version = self.version
         spec = self._logged_spec(worker_of(target), name)
@@ -262,23 +286,32 @@ class DispatchTable:
                 spec, target, self._host.store.changes.observed(spec, run), writes=True
             )
         command = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
-        command.spec, command.write, command.target = spec, True, target_of(database_of(target))
+        command.spec = spec
+        command.write = True
+        command.target = target_of(database_of(target))
         command.is_built_in = spec.source is Source.BUILT_IN
         self._count(command, name.lower() if database_of(target) else shown)
         if database_of(target) or (target == SYSTEM_TARGET and name in (WATCH, EXEC)):
-            self._cache(self._logged_inside, (target, name), command, version)
+            self._cache(self._logged_by_target, (target, name), command, version)
         elif not target:
             self._cache(self.logged, name, command, version)
         return command
+
+    def is_machine_write(self, name: str) -> bool:
+        """Whether a name is a machine's write at this point of the log."""
+        return self._versions.is_computed(0, name)
+
+    def make_failure(self, name: str, error: BaseException) -> RaftException:
+        """Count and log the exception of a machine's write, and return its caller's error."""
+        return BoundCommand(name, fail, 1, UNLIMITED, self.failures).failure(error)
 
     def _logged_spec(self, worker_offset: int, name: str) -> CommandSpec | None:
         """The meaning of a name at this point of the log."""
         spec = self._spec(worker_offset, name)
         if self._versions.is_computed(worker_offset, name):  # it runs none of the program's code
             shown = name.lower() if worker_offset else unpinned(name.lower())
-            return CommandSpec(
-                shown, self.computed, WRITE, source=Source.BUILT_IN, applied=self.computed
-            )
+            answer = self._answer_machine_write
+            return CommandSpec(shown, answer, WRITE, source=Source.BUILT_IN, applied=answer)
         function = self._versions.logged(
             worker_offset, name, None if spec is None else spec.function
         )
@@ -293,19 +326,18 @@ class DispatchTable:
 
     def _bind(self, spec: CommandSpec, target: int, run: Handler, writes: bool) -> Handler:
         """Make `run`, which stands for a command, check its slot and work in its database."""
-        return self._inside_of(target, slot_checked(self.router, spec, run, writes))
+        return self._in_database(target, slot_checked(self.router, spec, run, writes))
 
-    def _inside_of(self, target: int, run: Handler) -> Handler:
+    def _in_database(self, target: int, run: Handler) -> Handler:
         return within(run, database_of(target)) if database_of(target) else run
 
     def _spec(self, worker_offset: int, name: str) -> CommandSpec | None:
         worker = self._watch(worker_offset)
-        found: CommandSpec | None = None if worker is None else worker.table.resolve(name)
-        return found
+        return None if worker is None else worker.table.resolve(name)
 
-    def _watch(self, worker_offset: int) -> Any:
+    def _watch(self, worker_offset: int) -> Worker | None:
         """Return the worker at `worker_offset`, and subscribe to changes of its table."""
-        worker: Any = self._host.worker_map.get(worker_offset)
+        worker: Worker | None = self._host.worker_map.get(worker_offset)
         if worker is not None and self._watched.get(worker_offset) is not worker:
             self._watched[worker_offset] = worker
             worker.watch(self._changed)
@@ -322,7 +354,7 @@ class DispatchTable:
         """A snapshot begins: start recording which handler versions the log uses after it."""
         self._versions.used.clear()
         self.logged.clear()
-        self._logged_inside.clear()
+        self._logged_by_target.clear()
         self.digested.clear()
 
     def _new_command(self, spec: CommandSpec, function: Handler) -> BoundCommand:
@@ -336,8 +368,11 @@ class DispatchTable:
         command = BoundCommand(
             whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures
         )
-        command.whole, command.stats, command.spec = whole, whole.stats, whole.spec
-        command.target, command.waits_if = whole.target, waits_if
+        command.whole = whole
+        command.stats = whole.stats
+        command.spec = whole.spec
+        command.target = whole.target
+        command.waits_if = waits_if
         return command
 
     def _wait(self, whole: BoundCommand, node: object, words: Words) -> object:
@@ -373,7 +408,8 @@ class DispatchTable:
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function
-        store, function = self._host.store, spec.function
+        store = self._host.store
+        function = spec.function
         if database_of(target):
             selected = store.databases.at(target)
             if spec.in_callers_database:
@@ -411,13 +447,13 @@ class DispatchTable:
     def _changed(self) -> None:
         self.version += 1
         self.value_filter.forget()
-        for known in self._known.values():  # first: the others are filled from these
+        for known in self._calls_by_target.values():  # first: the others are filled from these
             known.clear()
         self.known.clear()
-        for known in self._inside.values():
+        for known in self._known_by_database.values():
             known.clear()
         self.logged.clear()
-        self._logged_inside.clear()
+        self._logged_by_target.clear()
         self.digested.clear()
 
 

@@ -1,21 +1,32 @@
 cimport cython
 
+from pyraft_fast._commands.machine_call cimport source_of
 from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._commands.state.results cimport LoggedResult
 from pyraft_fast._native._entry cimport Header
 from pyraft_fast._native._keyspace cimport get_untracked
+from pyraft_fast._server.machine_writes.change_set cimport ChangeSet
+from pyraft_fast._server.writes.sessions cimport Sessions
+
+cdef Py_ssize_t SIGNATURE_AT
 
 
-cdef class Results:
+@cython.final
+cdef class ResultApplier:
     cdef readonly Executor executor
-    cdef readonly dict own_errors
-    cdef public object on_skipped
-    cdef public bint stays_packed
-    cdef object _store, _state, _parts, _id
+    cdef readonly Sessions sessions
+    cdef object _store, _find_errors, _on_skipped, _state, _parts, _entry_id
+    cdef ChangeSet _change_set
     cdef dict _results, _errors
-    cdef Py_ssize_t _changed, _changing
+    cdef Py_ssize_t _stored_count, _expected_count
 
-    cpdef bint fits(self, header, Header head) except -1
-    cdef _data_of(self, header)
-    @cython.locals(result=LoggedResult)
+    cdef read_header(self, record, commands)
+    cdef judge(self, header, Header head, once)
+    cpdef bint is_valid(self, header, Header head) except -1
+    cdef ChangeSet begin(self, header)
+    cdef bint has_result(self, position) except -1
+    @cython.locals(result=LoggedResult, lacks_changes=bint, keeps_types=bint)
     cpdef answer(self, position, words, bint is_awaited)
+    cdef end(self)
+    cdef _encoded_results(self, header)
+    cdef dict _own_errors(self, header)

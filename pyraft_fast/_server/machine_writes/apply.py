@@ -1,17 +1,25 @@
-"""Decides whether a computed entry takes effect, and gives each of its calls its result.
+"""On every node: decides whether an entry with results takes effect, and hands out those results.
 
-The verdict depends on the log alone, so all nodes reach the same one. See `state.computed`.
+Safety rests on this module. Its decisions depend on the log alone, so all nodes make the same ones,
+whoever executed the entry. The applier calls `read_header` and `judge`. Then it calls either
+`entry_skipped`, or `begin` and `end` around the entry's commands.
+
+An entry has one of two forms. A *change set* has nothing but calls, and `change_set` stores it. A
+*mixed* entry may have other commands too, such as a SET between two calls. The applier runs those
+as usual, and asks `answer` when it comes to a call.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.data.once import Once
+from pyraft_fast._commands.machine_call import source_of
 from pyraft_fast._commands.state.computed import (
     ID,
     PARTS,
+    SIGNATURE,
     STATE,
     Executor,
     ResultHeader,
@@ -21,93 +29,190 @@ from pyraft_fast._commands.state.computed import (
 )
 from pyraft_fast._commands.state.results import LoggedResult, unpack_results
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast._native._entry import Header
+from pyraft_fast._native._entry import HEADER_SIZE, CommandDecoder, Header
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._server.machine_writes.change_set import ChangeSet
+from pyraft_fast._server.writes.sessions import STALE, Sessions
 from pyraft_fast.errors import RaftException
 
+SIGNATURE_AT: Final = HEADER_SIZE + 1  # in a record, behind the word count of its first command
 
-class Results:
-    """The results of the entry that is being applied. Loop thread only."""
+# A verdict besides those of `Sessions`: a RAFT.ONCE number of the entry is used up already.
+NUMBER_USED: Final = -1
 
-    def __init__(self, store: Store, executor: Executor) -> None:
+# Finds the exceptions of an entry's calls by its id, if they were raised on this node. Local
+# callers then get the original, and not a copy that was rebuilt from the log.
+FindErrors: TypeAlias = Callable[[bytes], dict[int, RaftException]]
+OnSkipped: TypeAlias = Callable[[Header, ResultHeader | None], None]
+
+
+class ResultApplier:
+    """Holds the results of the entry that is being applied.
+
+    Here `head` is Raft's header of a log entry, and `header` is our own first command in it. The
+    two callbacks lead to the pipeline, which a tool that replays a log does not have.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        executor: Executor,
+        sessions: Sessions,
+        find_errors: FindErrors | None = None,
+        on_skipped: OnSkipped | None = None,
+    ) -> None:
         self.executor = executor
+        self.sessions = sessions
         self._store = store
+        self._find_errors = find_errors
+        self._on_skipped = on_skipped
         self._state = store.databases.enter(STATE).data
         self._parts = store.databases.enter(PARTS)
-        self._id = b""
+
+        self._entry_id = b""
+        self._change_set: ChangeSet | None = None  # from `judge` until `begin`
+
+        # For a mixed entry: its results by position, and the number of calls with changes.
         self._results: dict[int, LoggedResult] = {}
         self._errors: dict[int, RaftException] = {}
-        self._changed = 0
-        self._changing = 0
-        # Whether the running call's session keeps types, so that its caller decodes the answer.
-        self.stays_packed = False
-        # The exceptions of the calls that this node has run, by the id of their entry.
-        self.own_errors: dict[bytes, dict[int, RaftException]] = {}
-        self.on_skipped: Callable[[Header, ResultHeader | None], None] = lambda head, header: None
+        self._stored_count = 0
+        self._expected_count = 0
 
     @property
     def state_id(self) -> bytes:
-        """The id of the machines' state."""
+        """The id of the machines' state. It is replicated data, so snapshots have it too."""
         return get_untracked(self._state, ID) or b""
 
-    def fits(self, header: ResultHeader, head: Header) -> bool:
-        """Whether an entry's results were computed from the state that it finds."""
-        if header.term != head.term or header.base != self.state_id:
+    # Deciding
+
+    def read_header(
+        self, record: bytes | memoryview, commands: CommandDecoder
+    ) -> ResultHeader | None:
+        """Take the first of a record's `commands` if it is a header. Otherwise return None."""
+        if record[SIGNATURE_AT] != SYSTEM_TARGET:  # this spares most entries the slice below
+            return None
+        if record[SIGNATURE_AT : SIGNATURE_AT + len(SIGNATURE)] != SIGNATURE:
+            return None
+        _, words = commands.take(1)[0]
+        return ResultHeader(*words[1:])
+
+    def judge(self, header: ResultHeader, head: Header, once: Once) -> int:
+        """Return FRESH if the entry takes effect, and otherwise the reason for skipping it.
+
+        FRESH also records its batches as applied. So the sessions are asked last: a batch with
+        stale results must keep its number for the next attempt.
+        """
+        if not self.is_valid(header, head):
+            return STALE
+        if not header.batches:
+            return self.sessions.judge(head.incarnation, head.start, head.batch)
+
+        errors = self._own_errors(header)
+        self._change_set = ChangeSet(self._encoded_results(header), errors, self.executor, once)
+        if not self._change_set.has_new_numbers(head.time_ms):
+            return NUMBER_USED
+        return self.sessions.judge_all(header.batches)
+
+    def is_valid(self, header: ResultHeader, head: Header) -> bool:
+        """Whether the calls saw the machines as they are at this point of the log.
+
+        Plain Redis keys are no part of that state, so a SET makes no result stale.
+        """
+        if header.base != self.state_id:
             return False
+
+        # A new term extends all leases without changing the id, so it may revive one that a call
+        # saw as expired. A handoff has the term 0, and never gets past this check.
+        if header.term != head.term:
+            return False
+
+        # Another entry may have dropped the parts that were sent ahead.
         if header.parts and header.parts != count_parts(self._store, header.id):
             return False
+
+        # Expiry does not change the id either. At the entry's time, the items that the calls saw as
+        # expired must have expired, the others must still be there, and no caller's deadline past.
         return header.since_ms <= head.time_ms and not 0 < header.until_ms <= head.time_ms
 
-    def _data_of(self, header: ResultHeader) -> bytes:
-        """The encoded results of an entry that fits."""
-        if not header.parts:
-            return header.results
-        parts = [self._parts.data[str(number)] for number in range(header.parts)]
-        return b"".join([*parts, header.results])
+    def entry_skipped(self, head: Header, header: ResultHeader | None, verdict: int) -> None:
+        """Tell the pipeline that an entry, with or without results, has had no effect."""
+        self._change_set = None
+        if self._on_skipped is not None:
+            self._on_skipped(head, header)
 
-    def change_set(self, header: ResultHeader, once: Once) -> ChangeSet:
-        """Decode the results of a change set that fits."""
-        errors = self.own_errors.get(header.id, {})
-        return ChangeSet(self._data_of(header), errors, self.executor, once)
+        # `pyraft-fast log` has no client sessions, and takes this entry for applied. It would
+        # discard the next results if they had the same base, so the state gets a new id.
+        if verdict == NUMBER_USED:
+            outdate(self._store)
 
-    def begin(self, header: ResultHeader) -> None:
-        """Start an entry that takes effect."""
-        if not header.batches:
-            self._results = unpack_results(self._data_of(header))
-            self._errors = self.own_errors.get(header.id, {})
-            self._changed = 0
-            self._changing = header.changing
+    # Storing
+
+    def begin(self, header: ResultHeader) -> ChangeSet | None:
+        """Start an entry that was judged FRESH. Returns its change set, unless it is mixed."""
+        change_set = self._change_set
+        self._change_set = None
+        if change_set is None:
+            self._results = unpack_results(self._encoded_results(header))
+            self._errors = self._own_errors(header)
+            self._stored_count = 0
+            self._expected_count = header.changing
+
         if self._parts.data:
             self._parts.flush()
-        self._id = self._state[ID] = header.id
+        self._entry_id = self._state[ID] = header.id
+        return change_set
+
+    def has_result(self, position: int) -> bool:
+        """Whether a mixed entry is being applied, and has a result for the command there."""
+        return position in self._results
 
     def answer(self, position: int, words: list[Any], is_awaited: bool) -> object:
-        """Store the changes of the call at a position, and return its answer."""
+        """Store the changes of a call in a mixed entry, and return its answer or raise its error.
+
+        `is_awaited` says that its caller is on this node. Raises TryAgain, and stores nothing, if
+        the call has no result that can be used.
+        """
         result = self._results.get(position)
         if result is None:
             raise not_executed(words)
-        # An error, too, is an answer about the changes before it. They are missing if a command
-        # that wraps a call has refused it, which the computing node cannot always foresee.
-        if result.changed_before != self._changed or get_untracked(self._state, ID) != self._id:
+
+        # Every result, even an error, builds on the changes before it. Some are missing if EXEC or
+        # RAFT.ONCE has refused an earlier call, which the leader cannot always foresee. And another
+        # command of this entry may have changed a machine.
+        lacks_changes = result.changed_before != self._stored_count
+        if lacks_changes or get_untracked(self._state, ID) != self._entry_id:
             raise not_executed(words)
+
         self.executor.apply(words, result)
         if result.changes:
-            self._changed += 1
+            self._stored_count += 1
         if words[0] == COMPUTED_STEP:
             return None
+
+        # A Python caller decodes the answer itself, into its own types.
+        keeps_types = source_of(words) is not None
         error = self._errors.get(position)
-        answer = self.executor.answer(words, result, error, is_awaited, self.stays_packed)
+        answer = self.executor.answer(words, result, error, is_awaited, keeps_types)
         if isinstance(answer, RaftException):
             raise answer
         return answer
 
     def end(self) -> None:
-        """Finish the entry."""
+        """Finish the entry. If it has left out changes, the entries built on it become stale."""
+        if self._stored_count != self._expected_count:
+            outdate(self._store)
         self._results = {}
         self._errors = {}
-        if self._changed != self._changing:
-            outdate(self._store)
-        self._changed = 0
-        self._changing = 0
+        self._stored_count = 0
+        self._expected_count = 0
+
+    def _encoded_results(self, header: ResultHeader) -> bytes:
+        if not header.parts:
+            return header.results
+        parts = [self._parts.data[str(number)] for number in range(header.parts)]
+        return b"".join([*parts, header.results])
+
+    def _own_errors(self, header: ResultHeader) -> dict[int, RaftException]:
+        return {} if self._find_errors is None else self._find_errors(header.id)

@@ -17,5 +17,5 @@ cdef class ChangeSet:
     cpdef bint has_new_numbers(self, time_ms) except -1
     @cython.locals(result=LoggedResult, write=NumberedWrite)
     cpdef store(self, position)
-    @cython.locals(result=LoggedResult, write=NumberedWrite, has_envelope=bint, stays_packed=bint)
+    @cython.locals(result=LoggedResult, write=NumberedWrite, has_envelope=bint, keeps_types=bint)
     cpdef tuple answer(self, position, list words)

@@ -61,9 +61,9 @@ class ChangeSet:
         has_envelope = is_wrapped(words)
         call = inner_command(words) if has_envelope else words
         write = self._writes.get(position) if has_envelope else None
-        stays_packed = write is not None and write.keeps_types
+        keeps_types = write is not None and write.keeps_types
         own_error = self._errors.get(position) if result.is_error else None
-        value: Any = self._executor.answer(call, result, own_error, True, stays_packed)
+        value: Any = self._executor.answer(call, result, own_error, True, keeps_types)
         error = value if result.is_error else None
         if write is not None:
             return self._once.record(write, value), error

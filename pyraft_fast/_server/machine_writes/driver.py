@@ -1,694 +1,467 @@
-"""The leader's stage, which runs the machines' writes in a batch before it enters the log.
+"""Does the work for the `pipeline`: it runs the calls of each batch, and proposes the entries.
 
-    batch with calls ─► stage ─► the log ─► every node stores the changes, and one answers
+Calls run in the serving thread, which also has to answer clients and apply the log. So they run in
+time slices. A slice ends only between two calls, and a slow batch goes on after a short break. Its
+results are proposed together, when the last call has run. Stopping a single call that takes too
+long is the job of `_server.time_limits`.
 
-The stage adds each call's result, and proposes the batch under the session and number that it came
-with. Calls see the stored state plus the changes in flight. Nothing here is needed for safety: an
-entry names the state that it was computed from (`state.computed`), and if it is skipped, the stage
-runs its calls again.
-
-Batches that consist of calls share an entry. The newest entry stays *open* while more of them are
-queued, whichever nodes they come from. It never waits for any.
-
-While a program is rolled out, another node may have to compute a batch; see `handoff`.
-
-Slow calls are computed in several time slices, and the node serves its clients in between. A slow
-timer also ends the round of timers: the others get no result, and are called again behind whatever
-has been waiting. A call that a child is testing (`trials`) ends its slice in the same way.
-
-A *machine* is a class with replicated fields, and a *call* runs one of its writes. No batch starts
-while a *barrier* is in flight. While `is_busy`, call `run` after applying entries, and call `wake`
-when the node may have become able to compute.
+While `is_busy`, the shard calls `run` whenever it has applied entries. It calls `wake` when the
+node may have become able to run calls.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count
 from typing import Any, Final
 
-from pyraft_fast._base.limits import KIB, MIB, RECORD_BYTES_MAX
-from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import NumberedWrite
-from pyraft_fast._commands.machine_call import BATCH, machine_call
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, unpinned
-from pyraft_fast._commands.state.computed import (
-    PART,
-    ResultHeader,
-    count_parts,
-    system_command,
-)
-from pyraft_fast._commands.state.results import StoreChange
+from pyraft_fast._commands.state.computed import MakeFailure, ResultHeader, count_parts
 from pyraft_fast._commands.state.rules import CHANGE_SETS
 from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._ipc.system import System
-from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal, unpackb
+from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.cluster.availability import Availability
-from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.dispatch.command_stats import Times
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.machine_writes.entry import (
-    COMPUTING,
-    EARLY,
-    EMPTY_ENTRY,
+    DELAYED,
+    EMPTY_PROPOSAL,
     ENDED,
-    HANDED_OFF,
+    EXECUTING,
     IN_PARTS,
-    NO_PROGRESS,
     OPEN,
     PROPOSED,
-    Key,
-    Progress,
-    Staged,
+    BatchId,
+    PendingEntry,
 )
-from pyraft_fast._server.machine_writes.handoff import Handoff
-from pyraft_fast._server.machine_writes.routing import Calls
+from pyraft_fast._server.machine_writes.handoff import NEWER_NODE, SENDER, THIS_NODE, Handoff
+from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
+from pyraft_fast._server.machine_writes.routing import Calls, NumberedBatch, batch_to_execute
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
 from pyraft_fast._server.upgrades.rollout import Rollout
-from pyraft_fast._server.writes.propose import NO_CALLS_CODE, Proposer, StageRequest
-from pyraft_fast.errors import SURELY_NOT, RaftException
-from pyraft_fast.protocol._tracing import checked_trace
+from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast.errors import RaftException
 
 logger = get_logger(__name__)
 
-SLICE_SECONDS: Final = 0.01  # how long calls run before the sockets are polled again
-BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where going on costs more
-BREAK_SECONDS: Final = 0.005  # a break after each full slice lets reads finish their round
-TRIAL_POLL_SECONDS: Final = 0.02  # how often the child that tests a call is polled
-IN_FLIGHT_BYTES_MAX: Final = 8 * MIB  # no batch starts behind more changes
-ITEM_BYTES: Final = 256  # the memory of a changed item in flight, besides its value
-PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
-ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # the limit for a batch with its results
-OPEN_CALLS_MAX: Final = 64  # an entry with so many takes no further batch
-OPEN_BYTES_MAX: Final = 256 * KIB  # nor does one whose calls and results are so long
-# A batch whose results expire this often is left to its node, which sends it again.
-MISSES_MAX: Final = 50
-KEEP_NUMBER: Final = (Wait, *SURELY_NOT)  # answers after which RAFT.ONCE may run a write again
+SLICE_SECONDS: Final = 0.01  # after this time, the sockets are polled before another batch starts
+BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where stopping costs more
+BREAK_SECONDS: Final = 0.005  # a break after such a slice lets the waiting reads be confirmed
+TRIAL_POLL_SECONDS: Final = 0.02  # how often we ask for the verdict on a suspect call
 
 
-def _bytes_in(calls: list[list[StoreChange]]) -> int:
-    """Roughly the memory that some calls' changes take. Their entry may hold only patches."""
-    size = 0
-    for changes in calls:
-        for change in changes:
-            size += ITEM_BYTES * (len(change.items) + len(change.deadlines))
-            for name, stored in change.items.items():
-                size += len(name) + (len(stored) if isinstance(stored, (bytes, str)) else 0)
-    return size
+class MachineWriteDriver:
+    """Connects the pipeline to the event loop, the executor and consensus.
 
-
-class Stage:
-    """Computes batches in order, and proposes them. Loop thread only.
-
-        queued ─► computing ◄─► open ─► (early) ─► proposed, or in parts ─► ended
-           └──────────┴─► handed off ────────────────────────────────────────┘
-
-    Each batch has one of these phases, which `staged` explains.
-
-    - All but the queued batches are in `_flight`, in the order of their entries. Each was computed
-      from the state that the one before it leaves, so if one is skipped, all start over.
-    - Only the last one can be computing, early, in parts or handed off. It is then a barrier.
-    - Only the last one can be open. It is sealed before another one starts, or `run` returns.
-    - A change of leader empties the stage. The batches' own nodes send them again.
+    `may_execute` is false while this node's data or clock cannot be relied on, as on a new leader
+    that has yet to apply the earlier terms. `log_time_ms` reads the clock that stamps log entries.
+    `apply_soon` schedules a turn of the shard, which applies entries and then calls `run`.
     """
 
     def __init__(
         self,
         host: Host,
         loop: asyncio.AbstractEventLoop,
+        system: System,
+        state: ShardState,
+        pipeline: MachineWritePipeline,
+        proposer: Proposer,
         applier: Applier,
         reader: Reader,
-        failures: dict[str, int],
-        state: ShardState,
-        availability: Availability,
-        clocks: Clocks,
         supervisor: CallSupervisor,
         rollout: Rollout,
-        drain_soon: Callable[[], None],
-        system: System,
+        make_failure: MakeFailure,
+        may_execute: Callable[[], bool],
+        log_time_ms: Callable[[], int],
+        apply_soon: Callable[[], None],
     ) -> None:
-        self._host = host
+        self._store = host.store
         self._loop = loop
+        self._monotonic = system.monotonic
+        self._state = state
+        self._pipeline = pipeline
+        self._proposer = proposer
         self._applier = applier
-        self._results = applier.results
         self._executor = applier.results.executor
         self._reader = reader
-        self._rollout = rollout
-        self._proposer: Proposer = reader.proposer
-        self._state = state
         self._supervisor = supervisor
-        self._monotonic = system.monotonic
-        self._may_compute = availability.may_compute
-        self._log_time_ms = clocks.now_ms
-        self.failure: Callable[[str, BaseException], Any] = lambda name, error: BoundCommand(
-            name, str, 1, UNLIMITED, failures
-        ).failure(error)
-        self.soon = DeferredCall(loop, self.run)
-        self._drain_soon = drain_soon
-        self.is_busy = False
-        self.times: defaultdict[str, Times] = defaultdict(Times)  # by command
-        self._leads = False
-        self._queue: dict[Key, Staged] = {}
-        self._flight: deque[Staged] = deque()
-        self._outgoing: list[Any] | None = None  # the entries of this turn, while it lasts
-        self._serials = count()
-        # The latest term in which an empty entry was proposed to end the pause of TTLs.
-        self._resumed_term = 0
-        self.handoff = Handoff(host.nid, loop, applier, self._proposer, self._give_up)
-        self._is_resting = False  # the stage takes a break after slow calls
-        self._ended_timer_round = -1  # the last one that a slow timer has ended
-        self._results.on_skipped = self._skipped
-        self._proposer.use_stage(self.send, self._executor.schema_checksums)
+        self._rollout = rollout
+        self._make_failure = make_failure
+        self._may_execute = may_execute
+        self._log_time_ms = log_time_ms
+        self._apply_soon = apply_soon
 
-    # Batches arrive
+        self.run_soon = DeferredCall(loop, self.run)
+        self.handoff = Handoff(host.nid, loop, pipeline, proposer, applier, rollout, self.run_soon)
+        self.is_busy = False  # the pipeline may have batches
+        self.times: defaultdict[str, Times] = defaultdict(Times)  # by command, for statistics
+        self._is_on_break = False
+        self._outgoing: list[Any] | None = None  # collects the proposals during `run`
+        self._entry_serials = count()
+        self._leases_resumed_term = 0
 
-    def send(self, start: int, number: int, request: StageRequest) -> None:
-        """Take one of this node's batches to the leader's stage."""
-        batch = request.as_batch(self._applier.incarnation, start, number)
-        if self._leads:
-            staged = Staged(batch)
-            # Back-pressure may delay the rest of a round, which must not overtake skipped timers.
-            staged.skips_timers = self._executor.timer_round == self._ended_timer_round
-            self._enqueue(staged)
+    def report_failures_with(self, make_failure: MakeFailure) -> None:
+        """Let a test cluster see the exceptions that calls raise."""
+        self._make_failure = make_failure
+
+    # Events
+
+    def send_to_leader(self, start: int, numbered: NumberedBatch) -> None:
+        """Take one of this node's batches to the leader's pipeline, which may be our own."""
+        batch = batch_to_execute(self._applier.incarnation, start, numbered)
+        if self._pipeline.batch_arrived(batch, True):
+            self._run_after_applying()
         else:
             self._submit(batch)
 
-    def add(self, batch: BatchToExecute) -> None:
-        """Queue a batch. If this node does not lead, its sender will try the next leader."""
-        if self._leads:
-            self._enqueue(Staged(batch))
+    def batch_arrived(self, batch: BatchToExecute) -> None:
+        """Queue a batch from consensus. If we do not lead, its sender will try the next leader."""
+        if self._pipeline.batch_arrived(batch, False):
+            self._run_after_applying()
 
-    def _enqueue(self, staged: Staged) -> None:
-        self._queue[staged.key] = staged
+    def _run_after_applying(self) -> None:
+        # A call may read a key whose SET another node has acknowledged, and we have not applied.
         self.is_busy = True
-        # That ends with `run`. A call may read a key whose SET is answered, but still in the ring.
-        self._drain_soon()
+        self._apply_soon()
 
-    def lead(self, leads: bool) -> None:
-        """Set whether consensus leads. Batches are sent again after each change."""
-        if leads != self._leads:
-            self._leads = leads
-            self._queue.clear()
+    def role_reported(self, is_leader: bool) -> None:
+        """Consensus has reported this node's role, which may be the same as before."""
+        if is_leader != self._pipeline.is_leader:
             self._supervisor.trials.close()
-            self._drop_flight()
+            self._pipeline.leadership_changed(is_leader)
         self.wake()
 
     def wake(self) -> None:
         """Look at the waiting batches again, if there are any."""
         if self.is_busy:
-            self.soon()
+            self.run_soon()
 
     def resend(self) -> None:
-        """Consensus may have refused entries. Duplicates do no harm."""
-        self._retire()
-        self._resumed_term = 0
-        for staged in self._flight:
-            staged.parts_sent = 0
-            if staged.phase in (PROPOSED, HANDED_OFF):
-                self._submit(staged.entry)
-        self.soon()
+        """Propose the entries in flight again. If both copies are logged, the second is skipped."""
+        self._forget_applied()
+        self._leases_resumed_term = 0
+        for proposal in self._pipeline.proposals_lost():
+            self._submit(proposal)
+        self.run_soon()
 
-    # Entries come back
+    def entry_skipped(self, head: Header, header: ResultHeader | None) -> None:
+        """The applier has skipped an entry. A handoff arrives in this way too."""
+        name = BatchId(head.incarnation, head.start, head.batch)
+        if header is not None and header.is_handoff:
+            if self.handoff.receive(name, header, head.term):
+                self._run_after_applying()
+        elif self._pipeline.entry_skipped(name, header, head.time_ms):
+            self.run_soon()
 
-    def _ahead(self, staged: Staged) -> int:
-        """1 for a batch that is next in its session, and less for one that will never be."""
-        incarnation, start, number = staged.key
-        return self._applier.sessions.distance(incarnation, start, number)
+    def _forget_applied(self) -> None:
+        if self._pipeline.entries_applied(self._applier.results.state_id):
+            self.run_soon()
 
-    def _is_spent(self, staged: Staged) -> bool:
-        """Whether none of an entry's batches can take effect any more."""
-        for incarnation, start, number in staged.keys:
-            if self._applier.sessions.distance(incarnation, start, number) >= 1:
-                return False
-        return True
-
-    def _retire(self) -> None:
-        """Forget the entries that are applied, and start over if the rest cannot be."""
-        flight = self._flight
-        while flight and self._is_spent(flight[0]):
-            staged = flight.popleft()
-            staged.enter(ENDED)
-            if staged.header is not None:
-                self._results.own_errors.pop(staged.header.id, None)
-        for staged in flight:
-            if staged.base is not None:
-                if staged.base != self._results.state_id:
-                    self._start_over()
-                return
-
-    def _skipped(self, head: Header, header: ResultHeader | None) -> None:
-        """An entry has had no effect."""
-        key = head.incarnation, head.start, head.batch
-        if header is not None and header.is_returned:
-            batch = self.handoff.receive(key, header, self._leads)
-            if batch is not None and head.term == self._applier.term and not self._leads:
-                self._drop_flight()
-                self._enqueue(Staged(batch))
-            return
-        for staged in self._flight:
-            ours = staged.header
-            is_ours = ours is not None and header is not None and header.id == ours.id
-            if not (is_ours or staged.key == key) or self._is_spent(staged):
-                continue
-            if ours is None and self._follows_in_order(staged):
-                return
-            if is_ours or ours is None or staged.phase == HANDED_OFF:
-                if ours is not None and ours.has_expired(head.time_ms):
-                    staged.note_expiry(head.time_ms)
-                self._start_over(staged.session if self._ahead(staged) > 1 else None)
-                return
-
-    def _follows_in_order(self, staged: Staged) -> bool:
-        """Whether the batches that its session needs first are in flight before it.
-
-        An entry without results has no id, so a skipped one may be an earlier copy. If each of 50
-        such copies made all 50 batches start over, the log would never catch up.
-        """
-        incarnation, start, number = staged.key
-        ahead = self._ahead(staged)
-        if ahead <= 1:
-            return True
-        missing = set(range(number - ahead + 1, number))
-        for sent in self._flight:
-            if sent is staged:
-                break
-            for key in sent.keys:
-                if key[0] == incarnation and key[1] == start:
-                    missing.discard(key[2])
-        return not missing
-
-    def _start_over(self, after_gap: tuple[int, int] | None = None) -> None:
-        """Queue all batches in flight again. Drop those of a session that lacks its next one."""
-        again = {}
-        for sent in self._flight:
-            if self._leads and sent.misses < MISSES_MAX:
-                for staged in sent.anew():
-                    again[staged.key] = staged
-        self._drop_flight()
-        waiting = sorted({**again, **self._queue}.values(), key=self._ahead)
-        if any(queued.session == after_gap and self._ahead(queued) == 1 for queued in waiting):
-            after_gap = None
-        self._queue = {queued.key: queued for queued in waiting if queued.session != after_gap}
-        self.soon()
-
-    def _drop_flight(self) -> None:
-        while self._flight:
-            self._flight.pop().enter(ENDED)
-        self._results.own_errors.clear()
-
-    # Computing
+    # Starting batches
 
     def run(self) -> None:
-        """Compute and propose what can be, for at most a time slice."""
+        """Execute and propose batches for one time slice. A fault in our code stops the node."""
         try:
-            is_outdated = self._supervisor.is_outdated(self._supervisor.term())
-            if self._may_compute() and not (self._is_resting or is_outdated):
-                self._outgoing = []
-                self._run()
-                entries = self._outgoing
+            has_newer_term = self._supervisor.has_term_after(self._supervisor.term())
+            if self._may_execute() and not (self._is_on_break or has_newer_term):
+                # The proposals of one slice leave together, so that they share a write to disk.
+                proposals = self._outgoing = []
+                self._run_slice()
                 self._outgoing = None
-                self._pass_on(entries)
-        except Exception as error:  # the program's own exceptions are results
+                self._send_to_consensus(proposals)
+        except Exception as error:  # the program's exceptions have become results by now
             logger.error("computing a batch failed", exc_info=error)
             self._state.fail(f"computing a batch failed: {error!r}", 1)
 
-    def _run(self) -> None:
-        self._retire()
-        flight = self._flight
-        until = self._monotonic() + SLICE_SECONDS
-        if self._last_phase() == COMPUTING:
-            self._compute(flight[-1])
-        elif self._last_phase() == IN_PARTS:
-            self._send_part(flight[-1])
-        while self._queue and self._has_room():
-            staged = next(iter(self._queue.values()))
-            if not (self._is_known(staged) or self._start(staged)):
+    def _run_slice(self) -> None:
+        pipeline = self._pipeline
+        self._forget_applied()
+        slice_end = self._monotonic() + SLICE_SECONDS
+
+        # First go on with the entry that the last slice left unfinished.
+        phase = pipeline.newest_phase()
+        if phase == EXECUTING:
+            self._execute(pipeline.newest())
+        elif phase == IN_PARTS:
+            self._send_part(pipeline.newest())
+
+        while True:
+            entry = pipeline.next_queued()
+            if entry is None or not self._prepare_store():
                 break
-            del self._queue[staged.key]
-            if len(self._queue) > 1:
-                self._move_to_back(staged.session)
-            if self._monotonic() > until:
-                self.soon()
+            if not (pipeline.is_duplicate(entry) or self._start(entry)):
                 break
-        self._close_open()
-        self.is_busy = bool(self._queue or flight)
+            pipeline.dequeue(entry)
+            if self._monotonic() > slice_end:
+                self.run_soon()
+                break
 
-    def _last_phase(self) -> str:
-        """The phase of the newest batch in flight."""
-        if not self._flight:
-            return ENDED
-        staged = self._flight[-1]
-        return staged.phase
+        self._seal_open_entry()
+        self.is_busy = not pipeline.is_empty()
 
-    def _is_known(self, staged: Staged) -> bool:
-        """Whether a batch is in flight or applied already. Its node may send it again."""
-        for sent in self._flight:
-            if staged.key in sent.keys:
-                return True
-        return self._ahead(staged) < 1
-
-    def _move_to_back(self, session: tuple[int, int]) -> None:
-        """Let the nodes take turns, so that none of them times out behind another's backlog."""
-        for queued in list(self._queue.values()):
-            if queued.session == session:
-                self._queue[queued.key] = self._queue.pop(queued.key)
-
-    def _has_room(self) -> bool:
-        flight = self._flight
-        if self._host.store.level < LEVEL_MIN:  # the sender may have seen it rise already
+    def _prepare_store(self) -> bool:
+        """Return whether calls can run on the applied state. If not, a later entry allows it."""
+        # The log is still in an old release's format. The sender may have seen it upgraded already.
+        if self._store.level < LEVEL_MIN:
             return False
-        if flight and flight[-1].is_barrier:
-            return False
-        if sum([sent.change_bytes for sent in flight]) > IN_FLIGHT_BYTES_MAX:
-            return False
-        if not ttl_pause.is_paused(self._host.store.databases):
+        if not ttl_pause.is_paused(self._store.databases):
             return True
-        # Each entry moves the paused TTLs until an empty one comes. This node's may be behind us.
-        if self._resumed_term != self._applier.term:
-            self._resumed_term = self._applier.term
-            self._submit(EMPTY_ENTRY)
+
+        # After an election, every entry extends the items of `Leases` tables, until an empty entry
+        # ends that. Calls need their final deadlines. This node's usual empty batch may be stuck in
+        # our own queue, so we propose another.
+        if self._leases_resumed_term != self._applier.term:
+            self._leases_resumed_term = self._applier.term
+            self._submit(EMPTY_PROPOSAL)
         return False
 
-    def _start(self, staged: Staged) -> bool:
-        """Put a batch in flight. Returns False if it has to wait for those before it."""
-        batch = staged.batch
-        codes = self._executor.schema_checksums
-        commands = decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))
-        calls: Calls = {}
-        staged.clear_tally()
-        for position, (target, words) in enumerate(commands):
-            staged.tally(target, words, codes, calls, position)
-        if batch.traces:
-            for position, traceparent in unpackb(batch.traces).items():
-                if position in calls:  # a command that this release lacks is not a call
-                    call = calls[position]
-                    call.words = machine_call(call.words, BATCH, checked_trace(traceparent))
-        if staged.changes_meaning and self._flight:
+    def _start(self, entry: PendingEntry) -> bool:
+        """Put a queued batch in flight. Returns False if it has to wait for those before it."""
+        pipeline = self._pipeline
+        commands = _decode_commands(entry.batch)
+        calls = entry.find_calls(commands, self._executor.schema_checksums)
+        if not pipeline.admit(entry, self._has_only_calls(commands, calls)):
             return False
-        staged.is_change_set = self._is_change_set(staged, commands, calls)
-        if staged.changes_meaning or staged.has_watched_call:
-            staged.is_barrier = True
-        is_own = batch.incarnation == self._applier.incarnation
-        may_run = is_own or not self._leads or batch.code == (staged.code or NO_CALLS_CODE)
-        is_delegated = False
-        if self._rollout.others and self._leads and calls and not staged.changes_meaning:
-            names = [call.words[0] for call in calls.values()]
-            may_run = may_run or self._rollout.is_newer_here(names, batch.code)
-            # A delegated batch travels in a header, which limits its size.
-            if may_run and len(batch.payload) <= PART_BYTES:
-                staged.newer_nid = self._rollout.newer_node(names, batch.code)
-                is_delegated = bool(staged.newer_nid) and self._rollout.has_met_unknown(names)
+
+        is_rollout = bool(self._rollout.others)
+        node = THIS_NODE
+        if is_rollout or entry.schema_checksum != entry.batch.schema_checksum:
+            node = self.handoff.choose_node(entry, calls)
         self._applier.prefetch(commands, None)
-        if may_run and self._last_phase() == OPEN and self._may_share(staged):
-            self._join(self._flight[-1], staged, calls)
+
+        if node is THIS_NODE and pipeline.may_join(entry, is_rollout):
+            pipeline.newest().join(entry, calls)
+            self._execute(pipeline.newest())
             return True
-        self._close_open()
-        if self._flight and self._flight[-1].is_barrier:
+
+        self._seal_open_entry()
+        if pipeline.has_barrier():  # sealing may have made it one
             return False
-        if not may_run:
-            self._submit(self.handoff.give_back(staged, self._new_id()))
-        elif is_delegated:
-            self._submit(self.handoff.delegate(staged, self._new_id()))
-        elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
-            ids = [sent.header.id for sent in self._flight if sent.header is not None]
-            staged.base = ids[-1] if ids else self._results.state_id
-            staged.progress = Progress(self._applier.term, self._monotonic())
-            staged.progress.add(calls)
-            staged.enter(COMPUTING)
-            self._compute(staged)
+
+        if node is SENDER:
+            self._submit(self.handoff.return_to_sender(entry, self._new_entry_id()))
+        elif node is NEWER_NODE:
+            self._submit(self.handoff.delegate(entry, self._new_entry_id()))
+        elif calls and entry.has_room_for_header():
+            base = pipeline.next_base(self._applier.results.state_id)
+            entry.begin(calls, base, self._applier.term, self._monotonic())
+            self._execute(entry)
         else:
-            self._seal(staged, None, 0)
-        self._flight.append(staged)
+            entry.seal_unchanged()  # any calls in it will get TRYAGAIN
+            self._propose(entry)
+        pipeline.entry_started(entry)
         return True
 
-    def _is_change_set(self, staged: Staged, commands: list[Any], calls: Calls) -> bool:
-        """Whether a batch has nothing but calls, and is sure to be next in its session."""
-        store = self._host.store
-        if store.level < CHANGE_SETS or not calls or len(calls) != len(commands):
+    def _has_only_calls(self, commands: list[Any], calls: Calls) -> bool:
+        """Whether every node could apply a batch from its results alone, as a change set."""
+        if self._store.level < CHANGE_SETS or not calls or len(calls) != len(commands):
             return False
-        if staged.changes_meaning or staged.has_watched_call:
-            return False
+
         names = set()
         for position, (target, _) in enumerate(commands):
-            if target:
+            call = calls.get(position)
+            if target or call is None:
                 return False
-            call = calls[position]
             names.add(call.words[0])
-        for name in names:
-            if unpinned(name.lower()) in store.agreement.commands:  # a handler, in another release
+
+        # During an upgrade, the log may still give a name to a plain handler, which all nodes run.
+        handlers = self._store.agreement.commands
+        for name in names:  # noqa: SIM110 - a cdef method cannot have a generator
+            if unpinned(name.lower()) in handlers:
                 return False
-        return self._follows_in_order(staged)
+        return True
 
-    def _may_share(self, staged: Staged) -> bool:
-        """Whether a batch can be in one entry with others."""
-        if not (staged.is_change_set and self._leads) or self._rollout.others:
-            return False
-        if staged.is_repeated or staged.is_barrier or staged.skips_timers:
-            return False
-        return staged.payload_bytes < OPEN_BYTES_MAX
+    def _new_entry_id(self) -> bytes:
+        """An id that no other attempt has, on any node or after any restart."""
+        return packb([self._applier.incarnation, self._proposer.start, next(self._entry_serials)])
 
-    def _join(self, opened: Staged, staged: Staged, calls: Calls) -> None:
-        """Compute a batch as a part of the open entry."""
-        opened.enter(COMPUTING)
-        opened.join(staged)
-        opened.progress.add(calls)
-        self._compute(opened)
+    # Running calls
 
-    def _may_stay_open(self, staged: Staged, progress: Progress) -> bool:
-        if staged.payload_bytes + progress.results_bytes >= OPEN_BYTES_MAX:
-            return False
-        return len(progress.words) < OPEN_CALLS_MAX and self._may_share(staged)
+    def _execute(self, entry: PendingEntry) -> None:
+        """Run an entry's calls for a time slice. After the last one, seal it or leave it open."""
+        execution = entry.execution
+        is_resumed = execution.is_mid_batch()
+        now_ms = self._reader.read_queue.clock_ms
+        if self._pipeline.is_leader:
+            now_ms = max(now_ms, self._log_time_ms()) + (0 if is_resumed else entry.ahead_ms)
+        execution.begin_slice(now_ms)
 
-    def _close_open(self) -> None:
-        """Propose the open entry, if there is one."""
-        if self._last_phase() == OPEN:
-            self._finish(self._flight[-1])
-
-    def _new_id(self) -> bytes:
-        return packb([self._applier.incarnation, self._proposer.start, next(self._serials)])
-
-    def _give_up(self, staged: Staged) -> None:
-        """A node does not compute the batch that it was left. If it lives, it sends it again."""
-        if staged.newer_nid:  # another node takes it, or else this one
-            self._rollout.shun(staged.newer_nid)
-            self._start_over()
-            return
-        self._flight.pop().enter(ENDED)
-        self._queue = {
-            key: queued for key, queued in self._queue.items() if queued.session != staged.session
-        }
-        self.soon()
-
-    def _compute(self, staged: Staged) -> None:
-        """Run a batch's calls for a time slice. After the last, propose it with their results."""
-        progress = staged.progress
-        reader = self._reader
-        now_ms = reader.read_queue.clock_ms
-        goes_on = progress.done > progress.batch_at or progress.is_held
-        early_ms = 0 if goes_on else staged.early_ms
-        if self._leads:
-            now_ms = max(now_ms, self._log_time_ms()) + early_ms
-        now_ms = progress.now_ms = max(now_ms, progress.now_ms)
-        earlier = [sent.changes for sent in self._flight if sent is not staged]
-        counted = len(staged.changes)
-        with reader.at_time(now_ms):
-            self._supervisor.begin(goes_on)
-            self._executor.begin([*earlier, staged.changes])
-            if staged.newer_nid:
+        with self._reader.at_time(execution.now_ms):
+            self._supervisor.begin(is_resumed)
+            self._executor.begin(self._pipeline.changes_seen_by(entry))
+            if entry.newer_nid:
                 self._executor.watch_unknown()
             try:
-                self._run_calls(staged, progress)
+                self._run_calls(entry)
             finally:
-                is_timed, until_ms = self._executor.end()
+                depends_on_time, until_ms = self._executor.end()
                 self._supervisor.end()
-        staged.change_bytes += _bytes_in(staged.changes[counted:])
-        if staged.newer_nid and self._executor.has_met_unknown():
-            self._submit(self.handoff.delegate(staged, self._new_id()))
-            return
-        progress.limit(until_ms)
-        if is_timed:
-            progress.since_ms = now_ms
-        if progress.done < len(progress.words):
-            return
-        if self._may_stay_open(staged, progress):
-            staged.enter(OPEN)
-        else:
-            self._finish(staged)
 
-    def _finish(self, staged: Staged) -> None:
-        """Seal an entry whose calls have all run."""
-        progress = staged.progress
-        staged.progress = NO_PROGRESS  # the entry will have the results, which may be large
-        staged.took_ms = int((self._monotonic() - progress.began) * 1000)
-        data = progress.encode(staged.is_change_set)
-        staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
-        if staged.payload_bytes + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
-            staged.parts.append(b"")
-        header = ResultHeader(
-            self._new_id(),
-            staged.base or b"",
-            progress.term,
-            progress.since_ms,
-            progress.until_ms,
-            len(staged.changes),
-            len(staged.parts) - 1,
-            staged.parts.pop(),
-            staged.places(),
-        )
-        if progress.errors:
-            self._results.own_errors[header.id] = progress.errors
-        is_early = staged.early_ms and self._leads
-        self._seal(staged, header, progress.now_ms - self._log_time_ms() if is_early else 0)
+        if self._needs_newer_node(entry):
+            self._submit(self.handoff.delegate(entry, self._new_entry_id()))
+            return
+        execution.end_slice(depends_on_time, until_ms)
+        if execution.is_finished():
+            stays_open = self._pipeline.calls_finished(entry, bool(self._rollout.others))
+            if not stays_open:
+                self._seal(entry)
 
-    def _run_calls(self, staged: Staged, progress: Progress) -> None:
-        stopwatch = self._reader.stopwatch
-        until = self._monotonic() + BATCH_SLICE_SECONDS
-        term = self._supervisor.term()
-        is_alone = partial(self._is_alone, staged, progress)
-        while progress.done < len(progress.words):
-            place = progress.done
-            progress.done += 1
-            words = progress.words[place]
-            once = progress.onces[place]
-            write = None if once is None else self._first_attempt(staged, once)
-            if once is not None and write is None:
+    def _run_calls(self, entry: PendingEntry) -> None:
+        """Run calls until none is left, a break is due, or the batch needs a newer node."""
+        execution = entry.execution
+        supervisor = self._supervisor
+        slice_end = self._monotonic() + BATCH_SLICE_SECONDS
+        term = supervisor.term()
+        is_alone = partial(self._is_alone, entry)
+
+        while not execution.is_finished():
+            index = execution.next_index
+            words = execution.calls[index]
+            envelope = execution.envelopes[index]
+            write = None if envelope is None else self._first_attempt(entry, envelope)
+            is_repeat_or_refused = envelope is not None and write is None
+            if is_repeat_or_refused or (entry.skips_timers and self._executor.is_timer(words)):
+                execution.skip_call()
                 continue
-            if staged.skips_timers and self._executor.is_timer(words):
-                continue
+
             began_ns = monotonic_ns()
-            result = self._supervisor.run(progress.words, place, self.failure, is_alone)
-            was_held = progress.is_held
-            progress.is_held = result is None
+            result = supervisor.run(execution.calls, index, self._make_failure, is_alone)
             if result is None:
-                progress.done = place
-                self._rest(staged, TRIAL_POLL_SECONDS)
+                execution.await_trial()
+                self._take_break(entry, TRIAL_POLL_SECONDS)
                 return
-            if staged.newer_nid and self._executor.has_met_unknown():
+            if self._needs_newer_node(entry):
                 self._rollout.note_unknown(words[0])
                 return
-            answer = result.answer
-            if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
-                stopwatch.on_slow(took_ns, once or words, None)
-            times = self.times[self._supervisor.name_of(words[0])]
-            times.add(took_ns, 1)
-            position = progress.positions[place]
-            staged.add_result(position, result)
-            if write is not None:
-                progress.limit(write.until_ms + 1)
-                staged.callers_until_ms = min(staged.callers_until_ms, write.until_ms)
-                if not isinstance(answer, KEEP_NUMBER):
-                    staged.numbers[write.session] = write.number
-                    progress.sessions[position] = write.fields()
-            # The time is also up after every interrupted call.
-            if was_held or self._monotonic() > until or self._supervisor.is_outdated(term):
+            self._record_duration(words, envelope, monotonic_ns() - began_ns)
+            was_on_trial = execution.is_on_trial
+            entry.add_result(result, write)
+
+            # An interrupted call has used up its slice too, so the next one gets a new time limit.
+            if was_on_trial or self._monotonic() > slice_end or supervisor.has_term_after(term):
                 if self._executor.is_timer(words):
-                    for pending in (staged, *self._queue.values()):
-                        pending.skips_timers = True
-                    self._ended_timer_round = self._executor.timer_round
-                self._rest(staged, BREAK_SECONDS)
+                    self._pipeline.timer_was_slow(entry)
+                self._take_break(entry, BREAK_SECONDS)
                 return
 
-    def _is_alone(self, staged: Staged, progress: Progress) -> bool:
-        """Whether a batch has a single call, for which no other write is waiting."""
-        if not self._leads:  # the leader has paused its whole queue
-            return False
-        if staged.batch.count > 1 or len(staged.batches) > 1:
-            return False
-        if self._executor.is_timer(progress.words[0]):
-            return False  # later timers are not called until this one is answered
-        return self._queue.keys() <= {staged.key}  # its node may have sent it again
+    def _first_attempt(
+        self, entry: PendingEntry, envelope: Sequence[object]
+    ) -> NumberedWrite | None:
+        """Return the session and number of a RAFT.ONCE command, or None if its call must not run.
 
-    def _rest(self, staged: Staged, seconds: float) -> None:
-        """Let the node do its other work before the stage goes on."""
-        staged.is_barrier = True  # later batches must see the extended leases
-        self._is_resting = True
-        self._loop.call_later(seconds, self._end_rest)
-
-    def _end_rest(self) -> None:
-        self._is_resting = False
-        self.run()
-
-    def _first_attempt(self, staged: Staged, once: Sequence[object]) -> NumberedWrite | None:
-        """The write that RAFT.ONCE will run, or None if it will refuse it or repeat its answer."""
+        That is so for a retry, and for a write that RAFT.ONCE refuses, as after its deadline. Its
+        caller gets the stored answer or the refusal when the entry is applied.
+        """
+        once = self._applier.once
         try:
-            write = self._applier.once.parse(once)
-            if self._applier.once.admit(write, once) is not None:
-                return None
+            write = once.parse(envelope)
+            stored_answer = once.admit(write, envelope)
         except RaftException:
             return None
-        for sent in self._flight:
-            if sent.numbers.get(write.session, 0) >= write.number:
-                return None
-        return write if staged.numbers.get(write.session, 0) < write.number else None
+        if stored_answer is not None or self._pipeline.is_number_in_flight(entry, write):
+            return None
+        return write
+
+    def _needs_newer_node(self, entry: PendingEntry) -> bool:
+        """Whether a call has met fields that only a newer program knows."""
+        return bool(entry.newer_nid) and self._executor.has_met_unknown()
+
+    def _is_alone(self, entry: PendingEntry) -> bool:
+        """Whether the current call can await the end of its trial without delaying any other."""
+        if self._pipeline.holds_up_others(entry):
+            return False
+        # No later timer is called until this one is answered.
+        return not self._executor.is_timer(entry.execution.calls[0])
+
+    def _record_duration(self, words: list[Any], envelope: list[Any] | None, took_ns: int) -> None:
+        stopwatch = self._reader.stopwatch
+        if took_ns >= stopwatch.slow_ns and stopwatch.on_slow:
+            stopwatch.on_slow(took_ns, envelope or words, None)
+        times = self.times[self._supervisor.name_of(words[0])]
+        times.add(took_ns, 1)
+
+    def _take_break(self, entry: PendingEntry, seconds: float) -> None:
+        """Let the node do its other work before any further call runs."""
+        # Slow calls make `time_limits.watches` extend all leases, and later batches must see that.
+        entry.make_barrier()
+        self._is_on_break = True
+        self._loop.call_later(seconds, self._end_break)
+
+    def _end_break(self) -> None:
+        self._is_on_break = False
+        self.run()
 
     # Proposing
 
-    def _seal(self, staged: Staged, header: ResultHeader | None, wait_ms: int) -> None:
-        """Make the entry, and propose it after `wait_ms` or after its parts."""
-        staged.header = header
-        if header is None:
-            staged.entry = ExecutedBatch(*staged.key, staged.batch.count, 0, staged.batch.payload)
-        else:
-            staged.entry = staged.entry_with(header)
-        if wait_ms > 0 or staged.parts:
-            staged.is_barrier = True
+    def _seal_open_entry(self) -> None:
+        if self._pipeline.newest_phase() == OPEN:
+            self._seal(self._pipeline.newest())
+
+    def _seal(self, entry: PendingEntry) -> None:
+        """Finish an entry whose calls have run, and propose it once the time they saw has come."""
+        seen_ms = entry.execution.now_ms
+        entry.seal(self._new_entry_id(), self._monotonic())
+
+        ran_ahead = entry.ahead_ms and self._pipeline.is_leader
+        wait_ms = seen_ms - self._log_time_ms() if ran_ahead else 0
         if wait_ms > 0:
-            staged.enter(EARLY)
-            self._loop.call_later(wait_ms / 1000, self._release, staged)
+            entry.make_barrier()
+            entry.enter(DELAYED)
+            self._loop.call_later(wait_ms / 1000, self._propose, entry)
         else:
-            self._release(staged)
+            self._propose(entry)
 
-    def _release(self, staged: Staged) -> None:
-        if staged.phase == ENDED:  # while it was early
+    def _propose(self, entry: PendingEntry) -> None:
+        if entry.phase == ENDED:  # it was dropped during its delay
             return
-        if staged.parts:
-            staged.enter(IN_PARTS)
-            self.soon()
+        if entry.parts:
+            entry.enter(IN_PARTS)
+            self.run_soon()
         else:
-            staged.enter(PROPOSED)
-            self._submit(staged.entry)
+            entry.enter(PROPOSED)
+            self._submit(entry.proposal)
 
-    def _send_part(self, staged: Staged) -> None:
-        """Propose the next piece of long results when the one before it is applied."""
-        if staged.header is None:
-            return
-        stored = count_parts(self._host.store, staged.header.id)
-        if stored >= staged.parts_sent:
-            staged.parts_sent = stored + 1
-            if stored == len(staged.parts):
-                self._submit(staged.entry)
-            else:
-                command = system_command([PART, staged.header.id, stored, staged.parts[stored]])
-                self._submit(ExecutedBatch(0, 0, 0, 1, 0, command))
+    def _send_part(self, entry: PendingEntry) -> None:
+        if entry.header is not None:
+            entry_id = entry.header.id
+            proposal = entry.next_part(entry_id, count_parts(self._store, entry_id))
+            if proposal is not None:
+                self._submit(proposal)
 
     def _submit(self, batch: ExecutedBatch | BatchToExecute) -> None:
-        """Pass a batch on to consensus. Those of one turn go together, so they share a sync."""
+        """Send a batch to consensus, either now or at the end of the running slice."""
         if self._outgoing is None:
-            self._pass_on([batch])
+            self._send_to_consensus([batch])
         else:
             self._outgoing.append(batch)
 
-    def _pass_on(self, batches: list[Any]) -> None:
+    def _send_to_consensus(self, batches: list[Any]) -> None:
         consensus = self._state.consensus
         if consensus is None or not batches:
             return
+
+        # `propose` uses shared memory, and is faster than the pipe. But it takes only a batch of
+        # this node, without a timestamp.
         batch = batches[0]
         is_own = len(batches) == 1 and batch.incarnation == self._applier.incarnation
-        if (
-            is_own and isinstance(batch, ExecutedBatch) and not batch.time_ms
-        ):  # the mailbox is faster
-            self._proposer.stop_growing()
+        if is_own and isinstance(batch, ExecutedBatch) and not batch.time_ms:
+            self._proposer.stop_growing()  # or it would append its next writes to this entry
             consensus.propose(batch.start, batch.batch, batch.count, batch.payload)
         else:
             consensus.pass_on(*batches)
+
+
+def _decode_commands(batch: BatchToExecute) -> list[Any]:
+    """Return the target and words of each command. The decoder takes only whole log records."""
+    return decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))

@@ -1,104 +1,179 @@
-"""Leaves a batch to another node, while a program is rolled out.
+"""Lets another node execute a batch while a new version of the user's program is rolled out.
 
-Code that knows the added fields must run a write (`upgrades.rollout`):
+Suppose the new version adds the field `paid` to `Order`. An old leader could lose that field, so a
+write should run on code that knows it:
 
-- A leader that has added fields runs the calls of older nodes.
-- If a call on an older leader meets such fields, the leader *delegates* the batch to a newer node.
-- If the leader lacks a command, or differs in another way, it *returns* the batch to its own node.
+- A leader whose program has only added fields runs the calls of older nodes itself.
+- An older leader runs a batch until a call meets a field that it does not know. It then drops the
+  results, and *delegates* the batch to a newer node. Later calls of that command go there at once.
+- If the leader lacks a command, or differs in another way, it *returns* the batch to its sender.
 
-A batch is delegated or returned through the log, so that its node has all earlier changes. The
-leader pauses until the result arrives.
+The request travels as a log entry that every node skips. So by the time the chosen node sees it,
+that node has applied all earlier changes. It executes the batch in its own pipeline, and proposes
+the results, which are checked like any others. The leader starts no other batch until they are
+applied, or until that node has been silent for a second.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Final
 
 from pyraft_fast._commands.state.computed import Delegation, ResultHeader
 from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.machine_writes.entry import HANDED_OFF, Key, Staged
+from pyraft_fast._server.machine_writes.entry import HANDED_OFF, BatchId, PendingEntry
+from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
+from pyraft_fast._server.machine_writes.routing import Calls, NumberedBatch, batch_to_execute
+from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.propose import Proposer
 
-RETURNED_SECONDS: Final = 1.0  # that the leader pauses for such a batch
+SILENCE_SECONDS_MAX: Final = 1.0
+
+
+class ExecutingNode(Enum):
+    """The node that has to execute a batch."""
+
+    THIS_NODE = auto()
+    SENDER = auto()
+    NEWER_NODE = auto()
+
+
+THIS_NODE: Final = ExecutingNode.THIS_NODE
+SENDER: Final = ExecutingNode.SENDER
+NEWER_NODE: Final = ExecutingNode.NEWER_NODE
 
 
 class Handoff:
-    """Both ends of that. `give_up` gets a batch whose node has been silent for too long."""
+    """Both ends of a handoff. `rollout` knows the nodes' programs; `run_soon` wakes the driver."""
 
     def __init__(
         self,
         nid: str,
         loop: asyncio.AbstractEventLoop,
-        applier: Applier,
+        pipeline: MachineWritePipeline,
         proposer: Proposer,
-        give_up: Callable[[Staged], None],
+        applier: Applier,
+        rollout: Rollout,
+        run_soon: Callable[[], None],
     ) -> None:
         self._nid = nid
         self._loop = loop
-        self._applier = applier
+        self._pipeline = pipeline
         self._proposer = proposer
-        self._give_up = give_up
+        self._applier = applier
+        self._rollout = rollout
+        self._run_soon = run_soon
         self._paused_until = 0.0
 
     # On the leader
 
-    def give_back(self, staged: Staged, entry_id: bytes) -> ExecutedBatch:
-        """Return a batch to its own node, by the entry that this makes."""
-        return self._pause_for(staged, staged.key, ResultHeader(entry_id))
+    def choose_node(self, entry: PendingEntry, calls: Calls) -> ExecutingNode:
+        """Decide who executes a tallied batch, and give it a newer node to fall back on, if any."""
+        if not self._pipeline.is_leader:  # the leader has chosen us
+            return THIS_NODE
 
-    def delegate(self, staged: Staged, entry_id: bytes) -> ExecutedBatch:
-        """Like `give_back`, for a newer node. Whatever the calls have done here is dropped."""
-        batch = staged.batch
+        rollout = self._rollout
+        checksum = entry.batch.schema_checksum
+        is_own = entry.batch.incarnation == self._applier.incarnation
+        has_our_schema = is_own or checksum == entry.schema_checksum
+        if not (rollout.others and calls) or entry.changes_meaning:
+            return THIS_NODE if has_our_schema else SENDER
+
+        names = [call.words[0] for call in calls.values()]
+        if not (has_our_schema or rollout.is_newer_here(names, checksum)):
+            return SENDER
+        if entry.fits_in_header():
+            entry.choose_newer_node(rollout.newer_node(names, checksum))
+            if entry.newer_nid and rollout.has_met_unknown(names):
+                return NEWER_NODE
+        return THIS_NODE
+
+    def return_to_sender(self, entry: PendingEntry, entry_id: bytes) -> ExecutedBatch:
+        """Pause, and return the proposal that asks a batch's own node to execute it."""
+        return self._pause_for(entry, entry.batch_id, ResultHeader(entry_id))
+
+    def delegate(self, entry: PendingEntry, entry_id: bytes) -> ExecutedBatch:
+        """Pause, and return the proposal that carries a batch to its newer node."""
+        batch = entry.batch
         delegation = Delegation(
-            staged.newer_nid, *staged.key, batch.count, batch.code, batch.payload
+            entry.newer_nid,
+            batch.incarnation,
+            batch.start,
+            batch.batch,
+            batch.count,
+            batch.schema_checksum,
+            batch.payload,
         )
-        staged.drop_results()
         header = ResultHeader(entry_id, results=packb([*delegation]))
-        # Consensus tells a node at once that an entry with its incarnation is committed. No session
-        # has the start 0, so no node takes this entry for a batch of its own that was returned.
-        incarnations = {member.nid: member.incarnation for member in self._applier.members.members}
-        return self._pause_for(staged, (incarnations.get(staged.newer_nid, 0), 0, 0), header)
 
-    def _pause_for(self, staged: Staged, key: Key, header: ResultHeader) -> ExecutedBatch:
-        staged.enter(HANDED_OFF)
-        staged.is_barrier = True
-        staged.header = header
-        staged.entry = ExecutedBatch(*key, 1, 0, header.encode())
+        # We name the entry after the newer node, because consensus tells a node at once when one of
+        # its own entries is committed. No session has the start 0, so it matches no real batch.
+        incarnations = {member.nid: member.incarnation for member in self._applier.members.members}
+        name = BatchId(incarnations.get(entry.newer_nid, 0), start=0, number=0)
+        return self._pause_for(entry, name, header)
+
+    def _pause_for(self, entry: PendingEntry, name: BatchId, header: ResultHeader) -> ExecutedBatch:
+        entry.hand_off(name, header)
         self.extend_pause()
-        self._loop.call_later(RETURNED_SECONDS, self._end_pause, staged)
-        return staged.entry
+        self._loop.call_later(SILENCE_SECONDS_MAX, self._check_pause, entry)
+        return entry.proposal
 
     def extend_pause(self) -> None:
-        """The other node is still at work."""
-        self._paused_until = self._loop.time() + RETURNED_SECONDS
+        """Keep waiting, because the other node has reported that it is busy with a slow call."""
+        self._paused_until = self._loop.time() + SILENCE_SECONDS_MAX
 
-    def _end_pause(self, staged: Staged) -> None:
-        if staged.phase != HANDED_OFF:
+    def _check_pause(self, entry: PendingEntry) -> None:
+        if entry.phase != HANDED_OFF:
             return
         if self._loop.time() < self._paused_until:
-            self._loop.call_at(self._paused_until, self._end_pause, staged)
-        else:
-            self._give_up(staged)
+            self._loop.call_at(self._paused_until, self._check_pause, entry)
+            return
 
-    # On every node that applies such an entry
+        if entry.newer_nid:
+            self._rollout.shun(entry.newer_nid)
+        self._pipeline.handoff_timed_out()
+        self._run_soon()
 
-    def receive(self, key: Key, header: ResultHeader, leads: bool) -> BatchToExecute | None:
-        """The batch that the leader has returned or delegated, if this node has to compute it."""
-        own_session = self._applier.incarnation, self._proposer.start
-        if header.results:
-            delegation = Delegation._make(unpackb(header.results))
-            if (delegation.incarnation, delegation.start) == own_session:
-                self._proposer.returned(delegation.batch)  # it then gathers larger batches
-            nid, *batch = delegation
-            return BatchToExecute(*batch) if nid == self._nid else None  # type: ignore[arg-type]
-        incarnation, start, number = key
-        if (incarnation, start) != own_session or leads:
+    # On every node that finds a handoff in the log
+
+    def receive(self, name: BatchId, header: ResultHeader, term: int) -> bool:
+        """Queue the batch if this node has to execute it. Returns whether it has to."""
+        batch = self._delegated_batch(header) if header.results else self._returned_batch(name)
+        if batch is None or term != self._applier.term or self._pipeline.is_leader:
+            return False
+        self._pipeline.handoff_arrived(batch)
+        return True
+
+    def _delegated_batch(self, header: ResultHeader) -> BatchToExecute | None:
+        sent = Delegation._make(unpackb(header.results))
+        self._note_if_ours(BatchId(sent.incarnation, sent.start, sent.batch))
+        if sent.nid != self._nid:
             return None
-        pending = self._proposer.returned(number)
+        return BatchToExecute(
+            sent.incarnation,
+            sent.start,
+            sent.batch,
+            sent.commands,
+            sent.schema_checksum,
+            sent.payload,
+        )
+
+    def _returned_batch(self, batch_id: BatchId) -> BatchToExecute | None:
+        pending = None if self._pipeline.is_leader else self._note_if_ours(batch_id)
         if pending is None:
             return None
-        return pending.as_batch(*key)
+        return batch_to_execute(batch_id.incarnation, batch_id.start, pending)
+
+    def _note_if_ours(self, batch_id: BatchId) -> NumberedBatch | None:
+        """If a batch that was handed off is pending on this node, tell our router and return it."""
+        is_our_node = batch_id.incarnation == self._applier.incarnation
+        if not is_our_node or batch_id.start != self._proposer.start:
+            return None
+        pending = self._proposer.find_sent(batch_id.number)
+        if pending is not None:
+            self._proposer.router.batch_handed_off(batch_id.number)
+        return pending

@@ -1,22 +1,47 @@
 cimport cython
 
 from pyraft_fast._commands.envelope cimport inner_command, is_wrapped
+from pyraft_fast._commands.machine_call cimport trace_of
+
+cdef Py_ssize_t BATCH_CALLS_MAX
+cdef long long CHECKSUM_START
 
 
 @cython.final
 cdef class BatchedCall:
-    cdef public object words, wrapped
+    cdef readonly object words, envelope
 
 
 @cython.locals(call=BatchedCall)
-cdef BatchedCall _batched_call(words, wrapped)
+cdef BatchedCall _batched_call(words, envelope)
 
 
 cdef class CallTally:
-    cdef public long long code
-    cdef public Py_ssize_t calls
-    cdef public bint has_watched_call, changes_meaning
+    cdef readonly long long schema_checksum
+    cdef readonly Py_ssize_t call_count
+    cdef readonly bint has_watched_call, changes_meaning
+    cdef readonly dict traces
 
     cdef clear_tally(self)
-    cdef tally(self, long long target, words, dict codes, dict calls, position)
-    cdef _count(self, long long code, words, wrapped, dict calls, position)
+    cdef bint needs_leader(self) noexcept
+    cdef bint must_close(self) noexcept
+    cdef tally(self, long long target, words, dict checksums, dict calls, position)
+    cdef _tally_system_command(self, words, dict checksums, dict calls, position)
+    cdef _count(self, long long checksum, words, envelope, dict calls, position)
+
+
+cpdef batch_to_execute(incarnation, start, batch)
+
+
+@cython.final
+cdef class BatchRouter:
+    cdef dict _checksums
+    cdef readonly object send_to_leader
+    cdef readonly bint is_via_leader, sends_one_at_a_time
+    cdef unsigned long long _via_leader_until, _handed_off_number
+
+    cdef bint may_be_call(self, words) except -1
+    cdef command_added(self, CallTally batch, long long target, words)
+    cdef void batch_numbered(self, unsigned long long number, CallTally batch) noexcept
+    cdef void batch_retired(self, unsigned long long number) noexcept
+    cdef void batch_applied(self, unsigned long long number) noexcept

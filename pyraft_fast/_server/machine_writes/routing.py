@@ -1,86 +1,239 @@
-"""Finds the calls to machines among the commands of a batch."""
+"""Decides which of this node's batches go to the leader's pipeline, and not straight to the log.
+
+A batch needs the leader if it calls a machine, or if it changes what later calls mean, as a step of
+a migration does. While such a batch is pending, the node's other batches take the same way:
+
+    batch 7   orders.add     goes to the pipeline
+    batch 8   SET a 1        follows it, or it would overtake 7 and be skipped for that gap
+    7 is applied
+    batch 9   SET b 2        goes straight to the log
+
+A batch carries a *schema checksum* of the types that its node expects for its calls. The leader
+adds up its own checksum for the same calls. If the two differ, the nodes run different programs,
+and `handoff` decides who executes the batch.
+"""
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from collections.abc import Callable
+from typing import Any, Final, Protocol, TypeAlias
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
+from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.state.agreement import AGREE, unpinned
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
+from pyraft_fast._commands.words import Words
+from pyraft_fast._ipc.pipe import BatchToExecute
 
-INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
+# A transaction with WATCH is logged as one EXEC command that holds its writes. The position of such
+# a write is that of the EXEC, with the write's own number above these bits.
+INSIDE_BITS: Final = 40
+
+# A batch has few calls, since all of them run again if one item that they saw expires.
+BATCH_CALLS_MAX: Final = 64
+
+# The sum starts here, because a frame between nodes cannot tell a checksum of 0 from none.
+CHECKSUM_START: Final = 1
 
 
 class BatchedCall:
-    """A call that the stage has to run. `wrapped` has it in its envelope, if it came in one."""
+    """A call that was found in a batch."""
 
-    words: list[Any]
-    wrapped: list[Any] | None
-
-
-def _batched_call(words: list[Any], wrapped: list[Any] | None) -> BatchedCall:
-    call = BatchedCall.__new__(BatchedCall)
-    call.words = words
-    call.wrapped = wrapped
-    return call
+    words: list[Any]  # its name and arguments
+    envelope: list[Any] | None  # the whole RAFT.ONCE command, if the call came inside one
 
 
 # The calls of a batch, by their positions among its commands.
 Calls: TypeAlias = "dict[int, BatchedCall]"
 
 
+def _batched_call(words: list[Any], envelope: list[Any] | None) -> BatchedCall:
+    call = BatchedCall.__new__(BatchedCall)
+    call.words = words
+    call.envelope = envelope
+    return call
+
+
 class CallTally:
-    """The calls in one batch. Its own node and the leader's stage must count them alike."""
+    """Sums up the calls in one batch. Its node and the leader share this code, so they agree."""
 
     def clear_tally(self) -> None:
-        self.code = 0  # unless it has to pass the leader's stage; see `pipe.BatchToExecute`
-        self.calls = 0
-        self.has_watched_call = False  # no call behind it could know whether it will run
-        self.changes_meaning = False  # a command may change what the calls behind it do
+        self.schema_checksum = CHECKSUM_START
+        self.call_count = 0
+        # A call is inside a transaction with WATCH. Only applying it shows whether it counts, so no
+        # later call can be executed before that.
+        self.has_watched_call = False
+        # A command, such as a migration's step, may change what the calls behind it do.
+        self.changes_meaning = False
+        # The `traceparent` of each call that is part of a distributed trace, by position.
+        self.traces: dict[int, str] | None = None
+
+    def needs_leader(self) -> bool:
+        """Whether the batch has to pass the pipeline for its own sake."""
+        return self.call_count > 0 or self.changes_meaning
+
+    def must_close(self) -> bool:
+        """Whether further commands belong in another batch."""
+        return self.call_count >= BATCH_CALLS_MAX or self.has_watched_call
 
     def tally(
-        self, target: int, words: Any, codes: dict[str, int], calls: Calls | None, position: int
+        self, target: int, words: Any, checksums: dict[str, int], calls: Calls | None, position: int
     ) -> None:
-        """Count one command. `codes` has the writes that this program knows.
+        """Count one command. If `calls` is given, add whatever the leader has to run to it.
 
-        Whatever the stage has to run is added to `calls`, if that is given.
+        `checksums` has this program's writes by name. `target` is 0 for database 0, negative for
+        another database, and positive for an extra worker or for SYSTEM_TARGET.
         """
         name = words[0]
-        code = None if target else codes.get(name)
-        if code is not None:
-            self._count(code, words, None, calls, position)
-        elif target != SYSTEM_TARGET:
-            if target <= 0 and "." in name:
-                wrapped = None
-                if is_wrapped(words):
-                    wrapped = words
-                    words = inner_command(wrapped)
-                name = str(words[0])
-                code = codes[name] if name in codes else codes.get(unpinned(name.lower()))
-                if code is not None:
-                    self._count(code, words, wrapped, calls, position)
-        elif name == EXEC:
-            before = self.calls
+        checksum = None if target else checksums.get(name)
+        if checksum is not None:
+            self._count(checksum, words, None, calls, position)
+        elif target == SYSTEM_TARGET:
+            self._tally_system_command(words, checksums, calls, position)
+        elif target <= 0 and "." in name:
+            # It may still be a call: inside RAFT.ONCE, in another database, or spelled unusually.
+            envelope = None
+            if is_wrapped(words):
+                envelope = words
+                words = inner_command(envelope)
+            name = str(words[0])
+            checksum = checksums.get(name)
+            if checksum is None:
+                checksum = checksums.get(unpinned(name.lower()))
+            if checksum is not None:
+                self._count(checksum, words, envelope, calls, position)
+
+    def _tally_system_command(
+        self, words: Any, checksums: dict[str, int], calls: Calls | None, position: int
+    ) -> None:
+        name = words[0]
+        if name == EXEC:
+            count_before = self.call_count
             for number, write in enumerate(words[2], 1):
                 target, write = (write[0], write[1:]) if isinstance(write[0], int) else (0, write)
-                self.tally(target, write, codes, calls, position | number << INSIDE_BITS)
-            self.has_watched_call |= self.calls > before
+                self.tally(target, write, checksums, calls, position | number << INSIDE_BITS)
+            self.has_watched_call |= self.call_count > count_before
         elif name == AGREE or name.startswith(MIGRATE):
-            self.code, self.changes_meaning = self.code or 1, True
+            self.changes_meaning = True
+            # This step runs the program's `migrate`, so it needs a result as a call does.
             if calls is not None and name == COMPUTED_STEP:
                 calls[position] = _batched_call(words, None)
 
     def _count(
         self,
-        code: int,
+        checksum: int,
         words: list[Any],
-        wrapped: list[Any] | None,
+        envelope: list[Any] | None,
         calls: Calls | None,
         position: int,
     ) -> None:
-        self.code = (self.code or 1) + code
-        self.calls += 1
+        self.schema_checksum += checksum
+        self.call_count += 1
         if calls is not None:
-            calls[position] = _batched_call(words, wrapped)
+            calls[position] = _batched_call(words, envelope)
+
+    def add_trace(self, position: int, traceparent: str) -> None:
+        """Let the leader run the call at `position` inside its caller's trace."""
+        if self.traces is None:
+            self.traces = {}
+        self.traces[position] = traceparent
+
+
+class NumberedBatch(Protocol):
+    """A batch that the proposer has numbered, and keeps until it is applied."""
+
+    number: int
+    count: int
+    schema_checksum: int
+    has_calls: bool
+    traces: bytes
+
+    @property
+    def payload(self) -> bytes:
+        """Its encoded commands."""
+
+    @property
+    def has_timed_out(self) -> bool:
+        """Whether its callers have been told that the outcome is unknown."""
+
+
+def batch_to_execute(incarnation: int, start: int, batch: NumberedBatch) -> BatchToExecute:
+    """Build the message that takes a batch of the given session to the leader.
+
+    A batch with calls is sent without any commands once it has timed out, since one of the calls
+    may have hung the last leader. It cannot be left out, because a session allows no gaps. If the
+    full copy is still on its way, whichever of the two is applied first counts.
+    """
+    if batch.has_timed_out and batch.has_calls:
+        return BatchToExecute(incarnation, start, batch.number, 0, CHECKSUM_START, b"")
+    return BatchToExecute(
+        incarnation,
+        start,
+        batch.number,
+        batch.count,
+        batch.schema_checksum,
+        batch.payload,
+        batch.traces,
+    )
+
+
+class BatchRouter:
+    """Tells the proposer which way its batches take. The proposer reports each of them here.
+
+    `checksums` is the executor's dict of schema checksums, which is empty without machines.
+    `send_to_leader` takes the start number of this node's session, and a batch.
+    """
+
+    def __init__(
+        self, checksums: dict[str, int], send_to_leader: Callable[[int, NumberedBatch], None]
+    ) -> None:
+        self._checksums = checksums
+        self.send_to_leader = send_to_leader
+
+        # While this is set, all batches go to the leader's pipeline.
+        self.is_via_leader = False
+        self._via_leader_until = 0  # the number of the newest batch that needs it
+
+        # Each batch that the leader hands off pauses its pipeline. So while it does that with our
+        # batches, we send one at a time, which makes them fewer and larger.
+        self.sends_one_at_a_time = False
+        self._handed_off_number = 0
+
+    def may_be_call(self, words: Words) -> bool:
+        """A quick test for any thread. Every call has a dot in its name, and so has RAFT.ONCE."""
+        return len(self._checksums) > 0 and "." in words[0]
+
+    def command_added(self, batch: CallTally, target: int, words: Words) -> str | None:
+        """Count a command of the open batch. Returns its `traceparent`, if it is a traced call."""
+        if not self._checksums or not ("." in words[0] or target == SYSTEM_TARGET):
+            return None
+        batch.tally(target, words, self._checksums, None, 0)
+        return trace_of(words)
+
+    def batch_numbered(self, number: int, batch: CallTally) -> None:
+        """A batch is about to be sent for the first time."""
+        if batch.needs_leader():
+            self.is_via_leader = True
+            self._via_leader_until = number
+
+    def batch_handed_off(self, number: int) -> None:
+        """The leader has left one of our pending batches to another node, or to this one."""
+        self.sends_one_at_a_time = True
+        self._handed_off_number = number
+
+    def batch_retired(self, number: int) -> None:
+        """A batch is no longer pending, because it was applied or a snapshot covers it."""
+        if number == self._via_leader_until:
+            self.is_via_leader = False
+
+    def batch_applied(self, number: int) -> None:
+        """Go back to normal once a later batch has got through without a handoff."""
+        if number > self._handed_off_number:
+            self.sends_one_at_a_time = False
+
+    def session_ended(self) -> None:
+        """All pending batches were dropped."""
+        self.is_via_leader = False
+        self.sends_one_at_a_time = False

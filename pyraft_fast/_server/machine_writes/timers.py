@@ -36,17 +36,19 @@ class TimerDriver:
         machines: MachineVersions,
         submit: Callable[[list[Any], Future], object],
         log_time_ms: Callable[[], int],
+        on_round: Callable[[], None],
     ) -> None:
         self._host = host
         self._loop = loop
         self._machines = machines
         self._submit = submit
         self._log_time_ms = log_time_ms
+        self._on_round = on_round
         self._leads = False
         self._timer: asyncio.TimerHandle | None = None
         self._is_soon = False  # it runs in the next turn
         self._unanswered = 0
-        self._is_stuck = False  # a call of the current batch had no effect
+        self._needs_pause = False  # a call of the current batch had no effect
         self._overdue: set[tuple[Any, ...]] = set()  # as a follower saw it a second ago
         self._warned: set[str] = set()
         self._warn_at = 0.0
@@ -57,7 +59,7 @@ class TimerDriver:
         """Set whether this node leads."""
         if leads != self._leads:
             self._leads = leads
-            self._check_in(0 if leads else None)
+            self._schedule_round(0 if leads else None)
 
     def second_passed(self, may_step_in: bool) -> None:
         """Warn about timers that cannot run, and look for those that nobody has run."""
@@ -71,21 +73,22 @@ class TimerDriver:
         if self._leads:
             self._changed()  # the data may have been replaced, or their index completed
         elif may_step_in and not self._unanswered:
-            due = self._look(OVERDUE_MS)[0]
-            before, self._overdue = self._overdue, {tuple(timer) for timer in due}
+            due = self._find_due(OVERDUE_MS)[0]
+            before = self._overdue
+            self._overdue = {tuple(timer) for timer in due}
             self._fire([timer for timer in due if tuple(timer) in before])
 
     def _changed(self) -> None:
         if self._leads and not (self._unanswered or self._is_soon):
-            self._check_in(0)
+            self._schedule_round(0)
 
-    def _check_in(self, seconds: float | None) -> None:
+    def _schedule_round(self, seconds: float | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._is_soon = seconds == 0
-        self._timer = None if seconds is None else self._loop.call_later(seconds, self._check)
+        self._timer = None if seconds is None else self._loop.call_later(seconds, self._begin_round)
 
-    def _look(self, late_ms: int) -> tuple[list[list[object]], float | None]:
+    def _find_due(self, late_ms: int) -> tuple[list[list[object]], float | None]:
         """The calls that are this much overdue, and the seconds until the next one is."""
         now_ms = self._log_time_ms() + self._host.store.shift_ms - late_ms
         with self._host.data_lock:
@@ -93,12 +96,12 @@ class TimerDriver:
         waits = [(call[2] - now_ms) / 1000 for call in calls if call[2] > now_ms]
         return [call for call in calls if call[2] <= now_ms], min(waits, default=None)
 
-    def _check(self) -> None:
+    def _begin_round(self) -> None:
         self._is_soon = False
         if not self._unanswered:
-            due, seconds = self._look(0)
-            self._check_in(None if due else seconds)
-            self._machines.executor.timer_round += 1
+            due, seconds = self._find_due(0)
+            self._schedule_round(None if due else seconds)
+            self._on_round()
             self._fire(due)
 
     def _fire(self, calls: list[list[object]]) -> None:
@@ -111,7 +114,8 @@ class TimerDriver:
             self._submit([*words], answer)
 
     def _answered(self, words: Words, answer: Future) -> None:
-        error, is_attempt = answer.value, not any(words[3:4])
+        error = answer.value
+        is_attempt = not any(words[3:4])
         if isinstance(error, Exception) and not isinstance(error, Unavailable) and is_attempt:
             # Its write was undone, so a second one has to record the failure.
             text = text_of(error).removeprefix(f"handler {words[0]!r} failed: ")
@@ -121,8 +125,9 @@ class TimerDriver:
                 self._warn_at = self._loop.time() + WARN_SECONDS
                 self._host.log_warn(f"{words[0]}[{words[1]!r:.100}] failed, and is kept: {text}")
         elif answer.value != 1:
-            self._is_stuck = True
+            self._needs_pause = True
         self._unanswered -= 1
         if not self._unanswered:
-            pause, self._is_stuck = RETRY_SECONDS * self._is_stuck, False
-            self._check_in(pause if self._leads else None)
+            pause = RETRY_SECONDS if self._needs_pause else 0.0
+            self._needs_pause = False
+            self._schedule_round(pause if self._leads else None)

@@ -80,7 +80,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "clients_max": service.front.clients_max,
         "evicted_clients": stats.evicted,
         "command_stats": shard.dispatch_table.command_stats,
-        "stage_times": {**shard.stage.times},
+        "stage_times": {**shard.machine_writes.times},
         "other_stats": (shard.dispatch_table.unknown, shard.proposer.refused),
         "timers": service.timers.counts,
         "tracking_total_keys": service.host.store.changes.tracking.count_keys(),

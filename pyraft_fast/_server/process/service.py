@@ -88,7 +88,7 @@ class NodeService:
             callbacks,
             loop,
             spawn=spawn,
-            about_connections=connection_commands.COMMANDS,
+            connection_commands=connection_commands.COMMANDS,
             owner=self,
             system=system,
             make_snapshot_writer=system.make_snapshot_writer,
@@ -97,7 +97,7 @@ class NodeService:
         self.link = shard.link
         self.availability = shard.availability
         self.saving = shard.saving
-        self._arm = shard.housekeeping.arm
+        self._arm = shard.housekeeping.sweep_soon
         # A load balancer may take a client's id to another node, where it must mean nobody. So each
         # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
         last_id = system.new_rng().randrange(2**50, 2**52)
@@ -117,6 +117,7 @@ class NodeService:
             shard.versions.machines,
             submit=lambda words, answer: self.call(Call(words, 0, answer)),
             log_time_ms=shard.clocks.now_ms,
+            on_round=shard.pipeline.timer_round_began,
         )
         self.startup_access = StartupAccess(
             host, loop, settings.folder, system.disk, shard, self.readiness

@@ -13,7 +13,7 @@ cdef class ReadQueue:
     cdef public long long clock_ms, fresh_ns
     cdef public list behind
     cdef public bint serving
-    cdef readonly object _loop, _time, _arm
+    cdef readonly object _loop, _time, _sweep_soon
     cdef list _senders_to_flush, _held
     cdef readonly dict _at_once, _asked
     cdef readonly long long _contexts

@@ -74,14 +74,14 @@ class ReadQueue:
         loop: asyncio.AbstractEventLoop,
         senders_to_flush: list[Requester],
         default: str,
-        arm: Callable[[], None],
+        sweep_soon: Callable[[], None],
         system: System = OS,
     ) -> None:
         self._loop = loop
         self._time = loop.time
         self.sink: ReadSink  # it needs the applier, which is built from this queue
         self._senders_to_flush = senders_to_flush
-        self._arm = arm  # schedules `sweep`
+        self._sweep_soon = sweep_soon
         self._contexts = 0
         self.lock = threading.RLock()
         self.round_times = Times()
@@ -163,7 +163,7 @@ class ReadQueue:
     def _begin(self, group: ReadGroup) -> None:
         """Start a group's timeout, and schedule its round."""
         group.deadline = self._time() + ANSWER_SECONDS
-        self._arm()
+        self._sweep_soon()
         if not self._turn_scheduled:
             self._turn_scheduled = True
             self._loop.call_soon(self.end_turn)

@@ -42,7 +42,9 @@ cdef class Reader:
     cdef Py_ssize_t _prefetch(self, BoundCommand command, Queue reads) except -1
     cdef bint is_noop(self, Requester requester, BoundCommand command, words) except -1
     @cython.locals(rounds=Rounds, own=ReadGroup)
-    cdef ReadGroup join_noop(self, Requester requester, BoundCommand command, words, ReadGroup group)
+    cdef ReadGroup join_noop(
+        self, Requester requester, BoundCommand command, words, ReadGroup group
+    )
     cpdef bint write_noop(self, Requester requester, BoundCommand command, words) except -1
     cdef bint _answer_noop(
         self, Requester requester, ReadGroup group, BoundCommand command, words

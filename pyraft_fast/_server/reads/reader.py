@@ -32,9 +32,9 @@ from pyraft_fast.future import Future
 PATIENCE_SECONDS: Final = 0.1  # how long admitted reads wait for a snapshot to load
 NOOP_SCORE_MAX: Final = 48
 NOOP_SCORE_MIN: Final = 16  # from this score on, writes are treated as no-ops
-NOOP_FINE: Final = 16  # the penalty for a wrong guess
+NOOP_PENALTY: Final = 16  # the penalty for a wrong guess
 NOOP_REST: Final = 3  # writes between samples
-NOOP_REST_VAIN: Final = 15  # the same after a sample that was not a no-op
+NOOP_REST_AFTER_MISS: Final = 15  # the same after a sample that was not a no-op
 
 
 class Reader:
@@ -119,7 +119,8 @@ class Reader:
 
     def go_on(self, error: RaftException | None = None) -> None:
         """Resume the postponed reads, or fail them with `error`."""
-        postponed, self.postponed = self.postponed, []
+        postponed = self.postponed
+        self.postponed = []
         refused = read_group("", True)  # later reads share their own groups
         refused.error = error
         for requester in postponed:
@@ -160,7 +161,8 @@ class Reader:
         group = reads.at(0)[0]
         if not group.confirmed or not requester.may_read():
             return
-        host, stopwatch = self.host, self.stopwatch
+        host = self.host
+        stopwatch = self.stopwatch
         warm = 0  # upcoming reads whose keys are prefetched
         self.reading = True
         stopwatch.start()
@@ -291,8 +293,8 @@ class Reader:
         except BaseException as error:
             command.failure(error)
         if value is NotImplemented:
-            command.noop_score = max(command.noop_score - NOOP_FINE, 0)
-            command.noop_rest = NOOP_REST_VAIN
+            command.noop_score = max(command.noop_score - NOOP_PENALTY, 0)
+            command.noop_rest = NOOP_REST_AFTER_MISS
         else:
             command.noop_score = min(command.noop_score + 1, NOOP_SCORE_MAX)
             command.noop_rest = NOOP_REST

@@ -57,7 +57,7 @@ class TimedParts(Protocol):
 
 
 class Housekeeping:
-    """Tells the parts that time has passed. Loop thread only. `arm` asks for a `sweep`."""
+    """Tells the parts that time has passed. Loop thread only. `sweep_soon` asks for a `sweep`."""
 
     def __init__(
         self,
@@ -66,11 +66,14 @@ class Housekeeping:
         settings: Settings,
         parts: TimedParts,
         repair: Repair,
-        arm: DeferredCall,
+        sweep_soon: DeferredCall,
     ) -> None:
-        self._host, self._loop, self._parts = host, loop, parts
+        self._host = host
+        self._loop = loop
+        self._parts = parts
         self._settings = settings
-        self._repair, self.arm = repair, arm
+        self._repair = repair
+        self.sweep_soon = sweep_soon
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self._swept_index = 0
         self._checks = CheckScheduler(host.store, parts.versions.propose)
@@ -83,14 +86,16 @@ class Housekeeping:
 
     def sweep(self) -> None:
         """Answer overdue commands. It repeats as long as any are pending."""
-        parts, requests, now = self._parts, self._parts.link.requests, self._loop.time()
-        was_held_up = now - self.arm.asked_at >= LATE_SECONDS
+        parts = self._parts
+        requests = self._parts.link.requests
+        now = self._loop.time()
+        was_held_up = now - self.sweep_soon.asked_at >= LATE_SECONDS
         if parts.read_queue.serving and (was_held_up or self._has_backlog()):
             parts.proposer.restart_timeouts()
             parts.read_queue.restart_timeouts()
         self._swept_index = parts.applier.index
         # Answers that arrived while the loop was held up may not have been read yet.
-        polled_at = self.arm.asked_at if was_held_up else now
+        polled_at = self.sweep_soon.asked_at if was_held_up else now
         parts.takeover.sweep()
         grace_seconds = self._settings.failover_wait_seconds
         parts.proposer.sweep(now - grace_seconds)
@@ -100,7 +105,7 @@ class Housekeeping:
         parts.turn.settle()
         held = parts.guard.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
-            self.arm()
+            self.sweep_soon()
 
     def _has_backlog(self) -> bool:
         """Whether the node is applying entries that have waited for it, a link or a disk.

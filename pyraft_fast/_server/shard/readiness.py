@@ -34,37 +34,59 @@ class Readiness:
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Shard
     ) -> None:
-        self._host, self._loop, self._gate = host, loop, shard.reader.gate
-        self._state, self._link, self._roles = shard.state, shard.link, shard.roles
-        self._availability, self._guard, self._stall = shard.availability, shard.guard, shard.stall
-        self._proposer, self._applier = shard.proposer, shard.applier
-        self._versions, self._router = shard.versions, shard.dispatch_table.router
-        self._settings, self._memory = settings, shard.memory
-        self._is_disk_full = self._lacks_room = False
-        self._receiving = ""  # how far a snapshot from another node has come
-        self._received = 0  # the last entry of its own log
-        self._missing: deque[int] = deque(maxlen=RATE_SECONDS)  # entries it lacked, each second
-        self._unanswered = 0  # seconds without a status of consensus
-        self._stable = self._unsynced = 0  # the last entry on disk, and the seconds spent after it
-        self._commit = 0  # a second ago
-        self._uncommitted = 0  # seconds in which that has stayed behind its log, and not moved
-        self._writing_after = -1  # the number of writes to the log by then, if another was pending
-        self._starved = 0  # seconds in which its log has lacked committed entries, and not grown
-        self._disputed_seconds = 0
-        self._target = 0  # the last entry known to be committed
-        # Under load a node always trails that a little. With targets of 500 and, a second later,
-        # 900, it is behind only if it has not applied 500 by then.
-        self._due = 0
-        self._is_confirmed = False  # `_due` was set after the node last found a leader
-        self._began: int | None = None  # the entry from which progress counts
-        self._logged = self._loop.time()
+        self._host = host
+        self._loop = loop
+        self._gate = shard.reader.gate
+        self._state = shard.state
+        self._link = shard.link
+        self._roles = shard.roles
+        self._availability = shard.availability
+        self._guard = shard.guard
+        self._stall = shard.stall
+        self._proposer = shard.proposer
+        self._applier = shard.applier
+        self._versions = shard.versions
+        self._router = shard.dispatch_table.router
+        self._settings = settings
+        self._memory = shard.memory
+
+        # From the latest status of consensus
+        self._is_disk_full = False
+        self._lacks_room = False  # for the leader's snapshot
+        self._receiving = ""  # says how far a snapshot from another node has come
+        self._received_index = 0  # the last entry of this node's log
+        self._target_index = 0  # the last entry known to be committed
+
+        # From the status of a second ago
+        self._stable_index = 0  # the last entry on disk
+        self._commit_index = 0
+        self._writing_after = -1  # the number of finished writes to the log, if one was pending
+
+        # For how long each kind of trouble has lasted
+        self._unanswered_seconds = 0  # consensus has sent no status
+        self._disk_late_seconds = 0
+        self._uncommitted_seconds = 0  # the log has entries to commit, and none was committed
+        self._starved_seconds = 0  # the log lacks committed entries, and has not grown
+        self._disputed_seconds = 0  # some slots have two owners or none
+
+        # Under load a node always trails its target a little. With targets of 500 and, a second
+        # later, 900, it is behind only if it has not applied 500 by then.
+        self._due_index = 0
+        self._is_confirmed = False  # `_due_index` was set after the node last found a leader
+
+        # For reports
+        self._missing_counts: deque[int] = deque(maxlen=RATE_SECONDS)  # entries, once a second
+        self._first_index: int | None = None  # the entry from which progress counts
+        self._logged_at = self._loop.time()
         self._reported: tuple[bool, bool] | None = None
         self._will_recheck = False
         self._holds_vote = False  # see "a restarted node" in `_raft.leases`
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
-        return self.own_reason() or (NOT_STORED if self._uncommitted >= STUCK_SECONDS else "")
+        return self.own_reason() or (
+            NOT_STORED if self._uncommitted_seconds >= STUCK_SECONDS else ""
+        )
 
     def own_reason(self) -> str:
         """The other nodes hear only of these, or they could not replace the member at fault."""
@@ -102,24 +124,28 @@ class Readiness:
     @property
     def is_consensus_stuck(self) -> bool:
         """Whether that process has been silent for seconds, so its last status is outdated."""
-        return self._unanswered > STUCK_SECONDS and not self._gate.loading
+        return self._unanswered_seconds > STUCK_SECONDS and not self._gate.loading
 
     def _why_stuck(self) -> str:
         """A leader goes on without its own disk until it has handed over."""
         if self.is_consensus_stuck:
             return "the node's consensus process does not answer"
-        if self._unsynced < STUCK_SECONDS:
+        if self._disk_late_seconds < STUCK_SECONDS:
             return ""
         return DISK_FULL if self._is_disk_full else DISK_STUCK
 
     def why_stuck_for(self, seconds: int) -> str:
         """Name the disk or the consensus process if it has been stuck for that long."""
-        return self._why_stuck() if max(self._unsynced, self._unanswered) >= seconds else ""
+        return (
+            self._why_stuck()
+            if max(self._disk_late_seconds, self._unanswered_seconds) >= seconds
+            else ""
+        )
 
     @property
     def is_replaying(self) -> bool:
         """Whether the node is loading data, or is behind the committed log."""
-        due = self._due if self._availability.is_current else self._target
+        due = self._due_index if self._availability.is_current else self._target_index
         return self._gate.loading or self._applier.index < due
 
     @property
@@ -139,21 +165,23 @@ class Readiness:
             is_blocked = self._stall or self._versions.foreign
             what = "cannot run commands in the log" if is_blocked else "is loading its data"
             return f"the node {what}"
-        if self._starved >= STUCK_SECONDS:
+        if self._starved_seconds >= STUCK_SECONDS:
             return "the node is behind: it waits for a snapshot, or the leader cannot hear it"
-        index, began = self._applier.index, self._began or 0
-        if self._target - self._received > max(0, self._received - index):
+        index = self._applier.index
+        began = self._first_index or 0
+        if self._target_index - self._received_index > max(0, self._received_index - index):
             # More entries have yet to arrive than to be applied, so the link sets the pace.
-            entries = f"entry {self._received:,} of {self._target:,}"
+            entries = f"entry {self._received_index:,} of {self._target_index:,}"
             return f"the node is receiving the log from the leader: {entries}{self._time_left()}"
         text = f"the node is replaying its log: entry {index:,}"
-        if not began <= index < self._target:
+        if not began <= index < self._target_index:
             return text
-        return f"{text} of {self._target:,} ({100 * (index - began) // (self._target - began)} %)"
+        percent = 100 * (index - began) // (self._target_index - began)
+        return f"{text} of {self._target_index:,} ({percent} %)"
 
     def _time_left(self) -> str:
         """Estimate when the whole log will have arrived. Returns "" unless the gap is closing."""
-        missing = self._missing.copy()
+        missing = self._missing_counts.copy()
         if not missing or missing[-1] >= missing[0]:
             return ""
         gained_entries = missing[0] - missing[-1]
@@ -162,12 +190,14 @@ class Readiness:
 
     def _disputed(self) -> str:
         """The slots with two owners or none. Only a leader can tell, since a follower may lag."""
-        state, leads = self._router.state, self._roles.current.role == "leader"
+        state = self._router.state
+        leads = self._roles.current.role == "leader"
         return str(self._router.topology.disputed(state)) if state is not None and leads else ""
 
     def info(self) -> dict[str, object]:
         """Return the fields for INFO and metrics."""
-        replaying, left = self.is_replaying, max(0, self._target - self._applier.index)
+        replaying = self.is_replaying
+        left = max(0, self._target_index - self._applier.index)
         siblings = self._router.siblings  # a probe asks about the whole machine
         unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
         # A leader that has been replaced lacks the later moves too, until it notices that.
@@ -182,37 +212,45 @@ class Readiness:
 
     def status_requested(self) -> None:
         """Count a second in which consensus owes us a status."""
-        self._unanswered += 1
-        if self._unanswered == STUCK_SECONDS + 1 and (stuck := self._why_stuck()):
+        self._unanswered_seconds += 1
+        if self._unanswered_seconds == STUCK_SECONDS + 1 and (stuck := self._why_stuck()):
             self._host.log_warn(f"{stuck}; restart the node if that lasts")
 
     def second_passed(self, status: dict[str, Any]) -> None:
         """Take the status that consensus gives every second."""
-        self._due, self._reported = self._target, None
-        stable, last = status.get("stable", 0), status.get("last", 0)
+        self._due_index = self._target_index
+        self._reported = None
+        stable = status.get("stable", 0)
+        last = status.get("last", 0)
         # A disk that is merely slow counts too, if the others go on without it.
-        is_late = self._stable == stable < last or stable < self._commit
+        is_late = self._stable_index == stable < last or stable < self._commit_index
         writing_after = status["wal"]["groups"] if status.get("is_writing") else -1
         is_late = is_late or self._writing_after == writing_after >= 0  # a vote is no entry
         self._writing_after = writing_after
-        eased = max(0, min(self._unsynced - 1, STUCK_SECONDS))  # one good second is not enough
-        self._unsynced = self._unsynced + 1 if is_late else eased
-        commit, before = status.get("commit", 0), self._commit
-        self._uncommitted = self._uncommitted + 1 if before == commit < last else 0
-        self._commit = commit
-        self._starved = self._starved + 1 if self._stable == last < self._target else 0
+        eased = max(
+            0, min(self._disk_late_seconds - 1, STUCK_SECONDS)
+        )  # one good second is not enough
+        self._disk_late_seconds = self._disk_late_seconds + 1 if is_late else eased
+        commit = status.get("commit", 0)
+        before = self._commit_index
+        self._uncommitted_seconds = self._uncommitted_seconds + 1 if before == commit < last else 0
+        self._commit_index = commit
+        self._starved_seconds = (
+            self._starved_seconds + 1 if self._stable_index == last < self._target_index else 0
+        )
         self._disputed_seconds = self._disputed_seconds + 1 if self._disputed() else 0
-        self._stable, self._unanswered = stable, 0
-        self._take(status)
-        if last < self._target and self.is_replaying and not self._receiving:
-            self._missing.append(self._target - last)
+        self._stable_index = stable
+        self._unanswered_seconds = 0
+        self._read_status(status)
+        if last < self._target_index and self.is_replaying and not self._receiving:
+            self._missing_counts.append(self._target_index - last)
         else:
-            self._missing.clear()
-        if is_late and self._unsynced == STUCK_SECONDS and not self._is_disk_full:
+            self._missing_counts.clear()
+        if is_late and self._disk_late_seconds == STUCK_SECONDS and not self._is_disk_full:
             self._host.log_warn(f"{self._why_stuck()} to the log; the node is not ready meanwhile")
-        is_due = self._loop.time() - self._logged >= PROGRESS_SECONDS
+        is_due = self._loop.time() - self._logged_at >= PROGRESS_SECONDS
         if is_due and self.is_replaying and not self._receiving:  # consensus logs a transfer
-            self._logged = self._loop.time()
+            self._logged_at = self._loop.time()
             self._host.log_info(self._why_stuck() or self.progress())
 
     def changed(self) -> None:
@@ -220,19 +258,20 @@ class Readiness:
         if not (self._roles.current.serving and self._availability.is_current):
             self._is_confirmed = False
         if self._roles.current.serving and not self._is_confirmed:
-            self._link.ask_status(self._take)
+            self._link.ask_status(self._read_status)
         self.report()
 
-    def _take(self, status: dict[str, Any]) -> None:
+    def _read_status(self, status: dict[str, Any]) -> None:
         if self._gate.loading:
-            self._began = None
-        elif self._began is None or not self.is_replaying:
-            self._began = self._applier.index
+            self._first_index = None
+        elif self._first_index is None or not self.is_replaying:
+            self._first_index = self._applier.index
         # A follower's commit index ends with its own log, however far ahead the leader is.
-        self._target = max(status.get("commit", 0), status.get("leader_applied", 0))
+        self._target_index = max(status.get("commit", 0), status.get("leader_applied", 0))
         if self._roles.current.serving and self._availability.is_current and not self._is_confirmed:
-            self._due, self._is_confirmed = self._target, True
-        self._received = status.get("last", 0)
+            self._due_index = self._target_index
+            self._is_confirmed = True
+        self._received_index = status.get("last", 0)
         self._holds_vote = status.get("vote_hold_ms", 0) > 0
         self._is_disk_full = status.get("is_disk_full", False)
         self._lacks_room = status.get("lacks_room", False)
@@ -258,5 +297,5 @@ class Readiness:
     def _recheck(self) -> None:
         self._will_recheck = False
         if self._holds_vote:  # the next regular status may be a second away
-            self._link.ask_status(self._take)
+            self._link.ask_status(self._read_status)
         self.report()

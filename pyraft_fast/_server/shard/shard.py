@@ -34,11 +34,14 @@ from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, LEVEL_MIN
+from pyraft_fast._commands.state.computed import ResultHeader
 from pyraft_fast._commands.targets import SYSTEM_TARGET
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._legacy.server.versions import ReplayingVersions
+from pyraft_fast._native._entry import Header
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.apply.applier import PIGGYBACKED, Applier, NodeFailure
 from pyraft_fast._server.bounds import SWEEP_SECONDS
@@ -56,7 +59,10 @@ from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.link.link import Link, Spawn
-from pyraft_fast._server.machine_writes.driver import Stage
+from pyraft_fast._server.machine_writes.apply import ResultApplier
+from pyraft_fast._server.machine_writes.driver import MachineWriteDriver
+from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
+from pyraft_fast._server.machine_writes.routing import BatchRouter, NumberedBatch
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.memory.expiry import Expiry
 from pyraft_fast._server.memory.limit import Memory, MemoryOwner
@@ -77,6 +83,7 @@ from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._server.writes.sessions import Sessions
 from pyraft_fast.errors import RaftException, Uncertain
 
 logger = get_logger(__name__)
@@ -114,7 +121,7 @@ class Shard:
         callbacks: Callbacks,
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
-        about_connections: Commands,
+        connection_commands: Commands,
         owner: ShardOwner,
         system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],
@@ -127,20 +134,24 @@ class Shard:
         host.command_gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
         # A part calls this when something begins to wait, so that its timeout will be checked.
-        arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
+        sweep_soon = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
         self.senders_to_flush: list[Requester] = []
         state = self.state = ShardState(host)
-        link = self.link = Link(loop, spawn, state, arm)
+        link = self.link = Link(loop, spawn, state, sweep_soon)
         self.versions: Versions = ReplayingVersions(
             host, loop, self._version_owner(system), settings.folder, system.disk
         )
         versions = self.versions
-        versions.accepts_changes, versions.databases = settings.accept_changes, settings.databases
+        versions.accepts_changes = settings.accept_changes
+        versions.databases = settings.databases
         self.stall = ApplyStall(
             loop, state, versions, self._go_on, lambda error: self._repair.reload.poll(error)
         )
-        self.dispatch_table = DispatchTable(host, versions, about_connections)
-        self.proposer = Proposer(loop, self.senders_to_flush, owner.resume, arm)
+        self.dispatch_table = DispatchTable(
+            host, versions, connection_commands, self._answer_machine_write
+        )
+        router = BatchRouter(versions.executor.schema_checksums, self._send_to_leader)
+        self.proposer = Proposer(loop, self.senders_to_flush, owner.resume, sweep_soon, router)
         self.guard = Guard(
             host,
             loop,
@@ -148,7 +159,7 @@ class Shard:
             system.disk,
             link,
             state,
-            arm,
+            sweep_soon,
             on_wrong=self._halt,
             on_hold_changed=self._update_loading,
             on_difference=lambda: self._repair.differs(),
@@ -156,11 +167,17 @@ class Shard:
         self.outcomes = OutcomeLog(
             host, loop, settings, versions, self.stall, system.disk, system.module_checksums
         )
-        self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, arm, system)
-        stopwatch, holder = self.dispatch_table.stopwatch, self.guard.holder
+        self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, sweep_soon, system)
+        stopwatch = self.dispatch_table.stopwatch
+        holder = self.guard.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
+        sessions = Sessions()
+        self.pipeline = MachineWritePipeline(sessions)
+        results = ResultApplier(
+            store, versions.executor, sessions, self.pipeline.errors_of, self._entry_skipped
+        )
         self.applier = Applier(
             host,
             self.dispatch_table,
@@ -172,6 +189,7 @@ class Shard:
             foreign=versions.foreign,
             has_others=lambda: versions.has_others,
             system=system,
+            results=results,
         )
         self.saving = SnapshotScheduler(
             loop,
@@ -201,34 +219,27 @@ class Shard:
             self.guard,
             self.stall,
             self.reader,
-            arm,
+            sweep_soon,
             owner,
-            on_update=lambda: self.stage.wake(),
+            on_update=lambda: self.machine_writes.wake(),
         )
         self._repair = Repair(host, loop, settings, self)
-        self.watchdog = self._make_watchdog(settings, system)
-        self.supervisor = CallSupervisor(
-            host,
-            settings,
-            versions.executor,
-            link,
-            self.watchdog,
-            lambda: self.roles.reported.term,
-            system,
-        )
-        self.stage = Stage(
+        self.supervisor, self.watchdog = self._make_time_limits(settings, system)
+        self.machine_writes = MachineWriteDriver(
             host,
             loop,
+            system,
+            state,
+            self.pipeline,
+            self.proposer,
             self.applier,
             self.reader,
-            self.dispatch_table.failures,
-            state,
-            self.availability,
-            self.clocks,
             self.supervisor,
             versions.rollout,
-            drain_soon=self.resume_log,
-            system=system,
+            make_failure=self.dispatch_table.make_failure,
+            may_execute=self.availability.may_compute,
+            log_time_ms=self.clocks.now_ms,
+            apply_soon=self.resume_log,
         )
         self.takeover = Takeover(
             host,
@@ -237,18 +248,44 @@ class Shard:
             self.roles,
             self.availability,
             self.events,
-            on_busy=self.stage.handoff.extend_pause,
+            on_busy=self.machine_writes.handoff.extend_pause,
             catch_up=self.reader.catch_up,
         )
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
-        self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, arm)
+        self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, sweep_soon)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
 
-    def _make_watchdog(self, settings: Settings, system: System) -> Watchdog:
-        writes = WriteWatch(self._host, self.link, system, self.proposer.stage_is_busy)
-        reads = ReadWatch(settings, self.versions.executor, self.runs_replicated)
-        return Watchdog(self._host, settings, system, writes, reads)
+    def _make_time_limits(
+        self, settings: Settings, system: System
+    ) -> tuple[CallSupervisor, Watchdog]:
+        host = self._host
+        executor = self.versions.executor
+        writes = WriteWatch(host, self.link, system, self.proposer.pipeline_is_busy)
+        reads = ReadWatch(settings, executor, self.runs_replicated)
+        supervisor = CallSupervisor(
+            host,
+            settings,
+            executor,
+            self.link,
+            writes,
+            reads,
+            lambda: self.roles.reported.term,
+            system,
+        )
+        executor.guard_with(supervisor)
+        return supervisor, Watchdog(host, settings, system, writes, reads, supervisor.clear_mark)
+
+    # The ways from earlier parts to later ones
+
+    def _send_to_leader(self, start: int, batch: NumberedBatch) -> None:
+        self.machine_writes.send_to_leader(start, batch)
+
+    def _answer_machine_write(self, node: object, words: Words) -> object:
+        return self.applier.answer_machine_write(words)
+
+    def _entry_skipped(self, head: Header, header: ResultHeader | None) -> None:
+        self.machine_writes.entry_skipped(head, header)
 
     def runs_replicated(self) -> bool:
         """Whether a replicated command is running, rather than a read on this node alone."""
@@ -297,6 +334,8 @@ class Shard:
         self.availability.update_serving()
         self._owner.role_changed()
 
+    # For the owner
+
     @property
     def role(self) -> RoleStatus:
         """The role that the node shows; see `roles`."""
@@ -317,7 +356,7 @@ class Shard:
         self.read_queue.reset_stats()
         self.dispatch_table.reset_stats()
         self.dispatch_table.failures.clear()
-        self.stage.times.clear()
+        self.machine_writes.times.clear()
         self.proposer.refused.reset()
         self.proposer.flow.commits.reset()
         self.events.callbacks.failures = 0
@@ -336,13 +375,14 @@ class Shard:
             ended=self._ended,
             peer_message=self._receive,
             snapshot=self.saving.ask,
-            compute=self.stage.add,
+            compute=self.machine_writes.batch_arrived,
         )
         self.link.begin(events)
 
     def _ready(self, ready: Ready) -> None:
         """Consensus has opened its log. Begin a session of writes, and bring the data up to it."""
-        consensus, self.link.cluster = self.link.process, ready.cluster
+        consensus = self.link.process
+        self.link.cluster = ready.cluster
         if ready.cluster:
             self.versions.begin(ready.cluster)
         self.applier.incarnation = ready.incarnation
@@ -368,7 +408,7 @@ class Shard:
             self._owner.open()
 
     def _role(self, now: RoleStatus) -> None:
-        self.stage.lead(now.role == "leader")
+        self.machine_writes.role_reported(now.role == "leader")
         self.roles.report(now)
 
     def _role_changed(self, before: RoleStatus, now: RoleStatus) -> None:
@@ -389,7 +429,7 @@ class Shard:
         self.turn.settle_soon()
 
     def _resend(self) -> None:
-        self.stage.resend()
+        self.machine_writes.resend()
         self.proposer.resend()
         self.read_queue.ask_again()
 
@@ -404,7 +444,8 @@ class Shard:
 
     def _ended(self, how: str) -> None:
         """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""
-        consensus, self.state.consensus = self.state.consensus, None
+        consensus = self.state.consensus
+        self.state.consensus = None
         if consensus is None:
             return
         self.turn.drain_rest(consensus)
@@ -515,14 +556,15 @@ class Shard:
         self.stall.end()
         self.versions.lead(False, False)
         self.memory.stop()
-        self.housekeeping.arm.cancel()
+        self.housekeeping.sweep_soon.cancel()
         self.saving.stop()
         self.outcomes.close()
         self.supervisor.close()
         self.link.requests.drop()
         self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
         self.turn.forget()
-        consensus, self.state.consensus = self.state.consensus, None
+        consensus = self.state.consensus
+        self.state.consensus = None
         if consensus is not None:
             consensus.kill()
             consensus.close()

@@ -4,7 +4,7 @@ from pyraft_fast._native._entry cimport header
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.apply.applier cimport Applier
 from pyraft_fast._server.dispatch.requester cimport flush_all
-from pyraft_fast._server.machine_writes.driver cimport Stage
+from pyraft_fast._server.machine_writes.driver cimport MachineWriteDriver
 from pyraft_fast._server.state cimport ShardState
 
 cdef int KIND_READ
@@ -18,7 +18,7 @@ cdef class Turn:
     cdef public bint is_role_pending, has_waiters
     cdef Applier _applier
     cdef Queue _taken
-    cdef Stage _stage
+    cdef MachineWriteDriver _machine_writes
     cdef object _monotonic, _store, _lock, _guard, _track, _stall, _deadline
     cdef object _expiry, _saving, _changes, _channels, _outcomes, _dispatch_table
     cdef object _roles, _availability, _loader, _apply_failed

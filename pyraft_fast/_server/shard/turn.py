@@ -28,9 +28,10 @@ from pyraft_fast._server.consensus import Consensus
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.outcomes import OutcomeLog
+from pyraft_fast._server.dispatch.interfaces import BlockedClients
 from pyraft_fast._server.dispatch.requester import Requester, flush_all
 from pyraft_fast._server.dispatch.table import DispatchTable
-from pyraft_fast._server.machine_writes.driver import Stage
+from pyraft_fast._server.machine_writes.driver import MachineWriteDriver
 from pyraft_fast._server.memory.expiry import Expiry
 from pyraft_fast._server.reads.queue import Lease, ReadQueue
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
@@ -59,7 +60,7 @@ class TurnParts(Protocol):
     loader: SnapshotLoader
     roles: Roles
     availability: Availability
-    stage: Stage
+    machine_writes: MachineWriteDriver
 
     def apply_failed(self, error: Exception) -> None: ...
 
@@ -89,7 +90,7 @@ class Turn:
         self._guard = shard.guard
         self._track = shard.guard.track
         self._stall = shard.stall
-        self._stage = shard.stage
+        self._machine_writes = shard.machine_writes
         self._expiry = shard.expiry
         self._saving = shard.saving
         self._changes = store.changes
@@ -165,8 +166,8 @@ class Turn:
         if self.is_role_pending:
             self._roles.show()
         self.settle()
-        if self._stage.is_busy:
-            self._stage.run()
+        if self._machine_writes.is_busy:
+            self._machine_writes.run()
         if self._applier.index != index and self._store.removed != self._expiry.removed:
             self._expiry.applied()
         if self._applier.log_bytes >= self._saving.check_at_bytes:
@@ -261,7 +262,7 @@ class Turn:
         else:
             self._applier.record(record)
 
-    def _apply_watched(self, record: bytes | memoryview, waits: Any) -> None:
+    def _apply_watched(self, record: bytes | memoryview, waits: BlockedClients) -> None:
         """Apply a record, and wake the callers that wait for a key that it touched."""
         waits.start_tracking()
         try:

@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._commands.state.computed cimport Executor
+from pyraft_fast._commands.state.computed cimport CallGuard, Executor
 from pyraft_fast._native._system cimport CallMark
 from pyraft_fast._server.time_limits.watches cimport ReadWatch, WriteWatch
 
@@ -9,7 +9,7 @@ cdef unsigned int READ_LIMIT_MS
 
 
 @cython.final
-cdef class CallSupervisor:
+cdef class CallSupervisor(CallGuard):
     cdef public object suspects, trials, term
     cdef object _host, _settings, _link, _system, _reads, _run_call
     cdef ReadWatch _read_watch
@@ -23,8 +23,10 @@ cdef class CallSupervisor:
     cdef long _pid
     cdef bint _is_forked
 
-    cpdef bint is_outdated(self, unsigned long long term) except -1
-    cpdef run(self, calls, Py_ssize_t place, failure, is_alone)
+    cpdef bint has_term_after(self, unsigned long long term) except -1
+    cpdef run(self, calls, Py_ssize_t index, failure, is_alone)
+    cpdef run_remote_read(self, run, words)
+    cpdef run_local_read(self, run, words)
     cpdef name_of(self, spelling)
     cdef tuple _id_of(self, words)
-    cdef _run_here(self, command, checksum, run, words, failure)
+    cdef _run_marked(self, command, checksum, run, words, failure)

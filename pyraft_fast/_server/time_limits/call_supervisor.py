@@ -23,7 +23,13 @@ from typing import Any, Final, TypeVar
 from zlib import crc32
 
 from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.computed import Executor, Interrupted
+from pyraft_fast._commands.state.computed import (
+    CallGuard,
+    Executor,
+    Interrupted,
+    MakeFailure,
+    NamedRead,
+)
 from pyraft_fast._commands.state.results import Result
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._config.settings import Settings
@@ -46,8 +52,7 @@ from pyraft_fast._server.time_limits.suspects import (
 )
 from pyraft_fast._server.time_limits.takeover import BUSY
 from pyraft_fast._server.time_limits.trials import Trials
-from pyraft_fast._server.time_limits.watchdog import Watchdog
-from pyraft_fast._server.time_limits.watches import where
+from pyraft_fast._server.time_limits.watches import ReadWatch, WriteWatch, program_line
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 
@@ -61,7 +66,7 @@ READ_LIMIT_MS: Final = 0  # by which a mark tells a read from a write
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
 
 
-class CallSupervisor:
+class CallSupervisor(CallGuard):
     """Marks, times and isolates calls. Loop thread only."""
 
     def __init__(
@@ -70,11 +75,14 @@ class CallSupervisor:
         settings: Settings,
         executor: Executor,
         link: Link,
-        watchdog: Watchdog,
+        write_watch: WriteWatch,
+        read_watch: ReadWatch,
         term: Callable[[], int],
         system: System,
     ) -> None:
-        self._host, self._settings, self._executor = host, settings, executor
+        self._host = host
+        self._settings = settings
+        self._executor = executor
         self._link = link
         self._system = system
         self.term = term
@@ -83,10 +91,9 @@ class CallSupervisor:
         self._reads = ReadSuspects(self.suspects, system, self._announce)
         self._stuck_reads = self._reads.stuck
         self._fatal_reads = self._reads.fatal
-        self._read_watch = watchdog.read_watch
-        self._write_watch = watchdog.write_watch
+        self._read_watch = read_watch
+        self._write_watch = write_watch
         self._mark = CallMark(bytearray(MARK_BYTES))
-        watchdog.on_debugger = self._clear_mark
         self._serial = 0
         self._names: dict[str, str] = {}
         self._log_at = 0.0
@@ -95,8 +102,6 @@ class CallSupervisor:
         self._pid = os.getpid()
         self._is_forked = False  # by the write that is running
         self._run_call = executor.run
-        executor.dry_run, executor.run_read = self._dry_run, self._run_read
-        executor.watch_read = getattr(self._read_watch, "run")  # noqa: B009 - a cpdef method
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
@@ -127,7 +132,7 @@ class CallSupervisor:
                 self._mark.set_ran_ms(1)
         self._mark = CallMark(bytearray(MARK_BYTES))
 
-    def _clear_mark(self) -> None:
+    def clear_mark(self) -> None:
         """Keep a call that is being debugged from suspicion. The watchdog's thread calls this."""
         self._mark.clear()
 
@@ -183,19 +188,19 @@ class CallSupervisor:
 
     # For the stage
 
-    def is_outdated(self, term: int) -> bool:
+    def has_term_after(self, term: int) -> bool:
         """Whether news of a later term than this one is waiting in the pipe.
 
         The next leader may be running the same calls already, and a bad one would cost both nodes.
         """
         return self._mark.term() > term
 
-    def begin(self, goes_on: bool) -> None:
-        """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""
-        self._write_watch.begin(True, goes_on)
-        self._watch()
+    def begin(self, is_resumed: bool) -> None:
+        """Some calls follow, and then `end`. With `is_resumed`, they are the rest of a batch."""
+        self._write_watch.begin(True, is_resumed)
+        self._prepare_for_calls()
 
-    def _watch(self) -> None:
+    def _prepare_for_calls(self) -> None:
         self._alarm_seconds = signal.getitimer(signal.ITIMER_REAL)[0]
         self._limit_ms = self._settings.write_seconds_max * 1000
         report_crashes(self._mark.memory)
@@ -216,27 +221,27 @@ class CallSupervisor:
     def run(
         self,
         calls: Sequence[list[Any]],
-        place: int,
-        failure: Callable[[str, BaseException], Any],
+        index: int,
+        failure: MakeFailure,
         is_alone: Callable[[], bool],
     ) -> Result | None:
         """Like `Executor.run`, for one of a batch's calls. None while a child is testing it.
 
         `is_alone` tells whether no other write is waiting.
         """
-        words = calls[place]
+        words = calls[index]
         command, checksum = self._id_of(words)
         if self.suspects.known or self.trials.pending:
             call_id = CallId(command, checksum)
             if nid := self.suspects.node_stuck_in(call_id):  # it is trying an idle write
                 return self._executor.abort(stuck_error(command, nid))
             try:
-                if not self.trials.admits(call_id, calls, place, is_alone):
+                if not self.trials.admits(call_id, calls, index, is_alone):
                     return None
             except RaftException as error:
                 return self._executor.abort(error)
         try:
-            return self._run_here(command, checksum, self._run_call, words, failure)
+            return self._run_marked(command, checksum, self._run_call, words, failure)
         except Interrupted as error:
             return self._executor.abort(self._interrupted(CallId(command, checksum), error))
         except BaseException:  # this node stops, and the next leader must not do the same
@@ -244,16 +249,17 @@ class CallSupervisor:
             self._announce()
             raise
 
-    def _dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
+    def dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
         """Try a write on this node. Returns NotImplemented for one that is left to the stage."""
         call_id = CallId(*self._id_of(words))
-        suspects, began = self.suspects, self._system.monotonic()
+        suspects = self.suspects
+        began = self._system.monotonic()
         if suspects.known and (suspects.node_stuck_in(call_id) or suspects.limit_of(call_id, 0)):
             return NotImplemented
         self._write_watch.begin(False)
-        self._watch()
+        self._prepare_for_calls()
         try:
-            return self._run_here(call_id.command, call_id.checksum, run, words, None)
+            return self._run_marked(call_id.command, call_id.checksum, run, words, None)
         except Interrupted as error:
             failure = self._interrupted(call_id, error)
             self._executor.abort(failure)
@@ -264,7 +270,11 @@ class CallSupervisor:
                 # Consensus would report the end only after the leader has got the same call.
                 self._link.send_note("", call_mark.RunningCall().encode())
 
-    def _run_read(self, run: Any, words: list[Any]) -> Any:
+    def run_local_read(self, run: NamedRead, words: list[Any]) -> Any:
+        """Run a read under its time limit. It needs no mark, since a crash ends its caller too."""
+        return self._read_watch.run(run, words)
+
+    def run_remote_read(self, run: NamedRead, words: list[Any]) -> Any:
         """Run a read, or a write's validators. Raises if that call has cost another node."""
         if self._write_watch.command:  # inside a write, whose mark must stay
             return run.read(words)
@@ -306,8 +316,13 @@ class CallSupervisor:
             return TIMER_FOR + name, checksum
         return name, crc32(packb(words[1:]))
 
-    def _run_here(
-        self, command: str, checksum: int, run: Callable[..., T], words: list[Any], failure: Any
+    def _run_marked(
+        self,
+        command: str,
+        checksum: int,
+        run: Callable[..., T],
+        words: list[Any],
+        failure: MakeFailure | None,
     ) -> T:
         """Call `run` with the mark set and the watchdog armed. Raises Interrupted.
 
@@ -316,7 +331,7 @@ class CallSupervisor:
         watch = self._write_watch
         self._serial += 1
         self._mark.set(self._serial, command, checksum, self._limit_ms)
-        watch.command = command
+        watch.call_began(command)
         try:
             result = run(words) if failure is None else run(words, failure)
             if watch.is_interrupting:  # a bare `except:` has swallowed it, and some of the work
@@ -325,7 +340,7 @@ class CallSupervisor:
         finally:
             if self._is_forked:
                 os._exit(1)
-            watch.command = ""
+            watch.call_ended()
             self._mark.clear()
             if watch.is_interrupting:
                 watch.disarm()
@@ -333,7 +348,7 @@ class CallSupervisor:
     def _interrupted(self, call_id: CallId, error: Interrupted) -> CommandError:
         self._mark.clear()  # it may have struck in the `finally` above
         self._write_watch.disarm()
-        line = where(traceback.walk_tb(error.__traceback__))
+        line = program_line(traceback.walk_tb(error.__traceback__))
         seconds = self._settings.write_seconds_max
         return self._convict(call_id, True, f"was interrupted after {seconds} s{line}")
 

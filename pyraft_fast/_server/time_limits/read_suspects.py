@@ -57,7 +57,8 @@ class ReadSuspects:
         self.stuck.pop(nid, None)
         if not call.is_read:
             return
-        call_id, is_stuck = CallId.of(call), call.ran_ms >= STUCK_READ_MS
+        call_id = CallId.of(call)
+        is_stuck = call.ran_ms >= STUCK_READ_MS
         if call.has_crashed:
             self.fatal[nid] = FatalRead(call_id, is_stuck)
         elif is_stuck:

@@ -89,7 +89,8 @@ class Suspects:
     """`term` gives the current Raft term."""
 
     def __init__(self, monotonic: Callable[[], float], term: Callable[[], int]) -> None:
-        self._monotonic, self._term = monotonic, term
+        self._monotonic = monotonic
+        self._term = term
         self.known: dict[CallId, Suspect] = {}
 
     def report(self, nid: str, call: RunningCall) -> None:
@@ -104,14 +105,16 @@ class Suspects:
             return
         suspect = Suspect(self._monotonic(), is_slow=call.ran_ms > QUICK_MS_MAX)
         if not call.has_crashed:
-            suspect.nid, suspect.term = nid, call.term
+            suspect.nid = nid
+            suspect.term = call.term
         elif not suspect.is_slow:
             suspect.trials_left = SUSPECT_COMMAND_CALLS
         self._add(call_id, suspect)
 
     def convict(self, call_id: CallId, is_endless: bool, age_seconds: float = 0.0) -> None:
         """Record a verdict, unless a newer one is known."""
-        known, since = self.known.get(call_id), self._monotonic() - age_seconds
+        known = self.known.get(call_id)
+        since = self._monotonic() - age_seconds
         # A verdict gets a little younger each time that a note carries it.
         if known is None or not known.is_guilty or since > known.since + SUSPECT_COMMAND_SECONDS:
             self._add(call_id, Suspect(since, is_guilty=True, is_endless=is_endless, is_slow=True))
@@ -136,7 +139,8 @@ class Suspects:
 
     def limit_of(self, call_id: CallId, seconds_max: float) -> TrialLimit | None:
         """The limit for a call's test in a child, or None if it needs no test."""
-        now, term = self._monotonic(), self._term()
+        now = self._monotonic()
+        term = self._term()
         reasons = [
             suspect
             for other, suspect in self._of_command(call_id.command).items()
@@ -168,13 +172,11 @@ class Suspects:
 
     def slow_call_on(self, nid: str) -> str:
         """The command that a node has been running for a while, according to its last report."""
-        now, known = self._monotonic(), [*self.known.items()]
+        now = self._monotonic()
+        known = [*self.known.items()]
         for (command, _), suspect in known:
-            if (
-                suspect.nid == nid != ""
-                and suspect.is_slow
-                and now - suspect.since < REPORT_SECONDS_MAX
-            ):
+            is_recent = now - suspect.since < REPORT_SECONDS_MAX
+            if nid and suspect.nid == nid and suspect.is_slow and is_recent:
                 return command
         return ""
 

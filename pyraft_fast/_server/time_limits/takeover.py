@@ -56,18 +56,25 @@ class Takeover:
         catch_up: Callable[[], Future],
     ) -> None:
         self._host = host
-        self._proposer, self._link, self._roles = proposer, link, roles
-        self._availability, self._events = availability, events
+        self._proposer = proposer
+        self._link = link
+        self._roles = roles
+        self._availability = availability
+        self._events = events
         self._on_busy = on_busy  # another node is computing
         self._catch_up = catch_up
-        self._round: Future | None = None  # that followed the last probe
+        self._probe_read: Future | None = None  # that followed the last probe
         self._watched = (0, 0)  # the term, and the oldest pending batch
-        self._silent = self._stuck = 0  # sweeps
+        self._silent_sweeps = 0  # since the leader last answered
+        self._stuck_sweeps = 0  # since that batch became the oldest, or the leader said BUSY
         self._unready_seconds = 0
         self._resend_at = RESEND_SWEEPS
-        self._patience, self._calm_seconds = 1, 0
-        self._asked_term = self._wary_term = 0
-        self.was_leader_busy = self._is_leader_busy = False  # in the last second, and in this one
+        self._patience = 1
+        self._calm_seconds = 0
+        self._asked_term = 0
+        self._wary_term = 0
+        self.was_leader_busy = False  # a BUSY note came during the last second
+        self._is_leader_busy = False  # one has come during this second
 
     @property
     def is_wary(self) -> bool:
@@ -76,9 +83,10 @@ class Takeover:
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         """Count the seconds in which no node was busy or silent, without this one's pauses."""
-        self.was_leader_busy, self._is_leader_busy = self._is_leader_busy, False
+        self.was_leader_busy = self._is_leader_busy
+        self._is_leader_busy = False
         self._watch_unready(peers)
-        is_silent = self._proposer.oldest_staged and self._silent > PROBE_SWEEPS
+        is_silent = self._proposer.oldest_via_leader and self._silent_sweeps > PROBE_SWEEPS
         is_silent = is_silent or self._unready_seconds > 1
         self._calm_seconds = 0 if is_silent else self._calm_seconds + 1
         if self._calm_seconds > WARY_SECONDS:
@@ -99,55 +107,62 @@ class Takeover:
 
     def _probe(self, role: RoleStatus) -> None:
         if role.leader_nid == self._host.nid and self._availability.may_compute():
-            self._silent = 0
+            self._silent_sweeps = 0
             return
         self._link.send_note(role.leader_nid, PROBE)
-        self._round = self._catch_up()
+        self._probe_read = self._catch_up()
 
     def _has_caught_up(self) -> bool:
         """Whether the round behind the last probe has passed. One that failed is repeated."""
-        if self._round is None:
+        if self._probe_read is None:
             return True
-        if not self._round.done():
+        if not self._probe_read.done():
             return False
-        self._round = None if self._round.value is True else self._catch_up()
-        return self._round is None
+        self._probe_read = None if self._probe_read.value is True else self._catch_up()
+        return self._probe_read is None
 
-    def _grow_wary(self) -> None:
+    def _raise_patience(self) -> None:
         """Several nodes may ask for the same takeover."""
         term = self._roles.current.term
         if term != self._wary_term or not self.is_wary:
             self._patience = min(3 * self._patience, PATIENCE_MAX)
-        self._wary_term, self._calm_seconds = term, 0
+        self._wary_term = term
+        self._calm_seconds = 0
 
     def sweep(self) -> None:
         """Check on this node's batches. Call it regularly while any are pending."""
         role = self._roles.current
-        watched = role.term, self._proposer.oldest_staged
-        if watched != self._watched or not (watched[1] and role.serving):
-            self._watched, self._silent, self._stuck, self._resend_at = watched, 0, 0, RESEND_SWEEPS
+        oldest_number = self._proposer.oldest_via_leader
+        watched = role.term, oldest_number
+        if watched != self._watched or not (oldest_number and role.serving):
+            self._watched = watched
+            self._silent_sweeps = 0
+            self._stuck_sweeps = 0
+            self._resend_at = RESEND_SWEEPS
             return
         if not self._has_caught_up():
             return
-        self._stuck += 1
-        if self._stuck == self._resend_at:
+        self._stuck_sweeps += 1
+        if self._stuck_sweeps == self._resend_at:
             self._resend_at *= 2
             self._proposer.resend()
-        self._silent += 1
-        if self._silent % PROBE_SWEEPS == 0:
+        self._silent_sweeps += 1
+        if self._silent_sweeps % PROBE_SWEEPS == 0:
             self._probe(role)
-        if self._silent >= TAKEOVER_SWEEPS * self._patience:
+        if self._silent_sweeps >= TAKEOVER_SWEEPS * self._patience:
             self._take_over(role)
 
     def _take_over(self, role: RoleStatus) -> None:
-        self._silent = self._unready_seconds = 0
-        self._grow_wary()
+        self._silent_sweeps = 0
+        self._unready_seconds = 0
+        self._raise_patience()
         self._link.send_note("", TAKEOVER)
         text = f"node {role.leader_nid} leads but does not run writes; asking it to hand over"
         self._host.log_warn(text)
         self._events.note(text)
         # If asking for this node has not helped, as when its queue is full, any other may lead.
-        is_first, self._asked_term = role.term != self._asked_term, role.term
+        is_first = role.term != self._asked_term
+        self._asked_term = role.term
         self._link.transfer(self._host.nid if role.role == "follower" and is_first else "")
 
     def receive(self, nid: str, note: bytes) -> bool:
@@ -155,12 +170,16 @@ class Takeover:
         if note == PROBE and self._availability.may_compute():  # not while it loads a snapshot
             self._link.send_note(nid, ALIVE)
         elif note == TAKEOVER:
-            self._grow_wary()
+            self._raise_patience()
         elif note == BUSY:
-            self._silent = self._stuck = self._calm_seconds = self._unready_seconds = 0
+            self._silent_sweeps = 0
+            self._stuck_sweeps = 0
+            self._calm_seconds = 0
+            self._unready_seconds = 0
             self._is_leader_busy = True
-            self._proposer.stage_is_busy()
+            self._proposer.pipeline_is_busy()
             self._on_busy()
         elif note == ALIVE and nid == self._roles.current.leader_nid:
-            self._silent = self._unready_seconds = 0
+            self._silent_sweeps = 0
+            self._unready_seconds = 0
         return note in NOTES

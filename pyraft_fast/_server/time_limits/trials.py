@@ -67,9 +67,9 @@ class Trials:
         return [trial for trial in self.pending.values() if trial.child is not None]
 
     def admits(
-        self, call_id: CallId, calls: Sequence[list[Any]], place: int, is_alone: Callable[[], bool]
+        self, call_id: CallId, calls: Sequence[list[Any]], index: int, is_alone: Callable[[], bool]
     ) -> bool:
-        """Whether this process may run `calls[place]` now. After False, ask again shortly.
+        """Whether this process may run `calls[index]` now. After False, ask again shortly.
 
         Raises the caller's error if the call has failed its test, or must make way for others.
         """
@@ -82,7 +82,7 @@ class Trials:
             if limit is None:
                 self.close_spare()  # it will not see this call
                 return True
-            trial = self._start(call_id, limit, calls, place)
+            trial = self._start(call_id, limit, calls, index)
             self._poll(trial, BLOCK_SECONDS)
 
         if trial.child is None:
@@ -125,12 +125,13 @@ class Trials:
             trial.child.close()
 
     def _start(
-        self, call_id: CallId, limit: TrialLimit, calls: Sequence[list[Any]], place: int
+        self, call_id: CallId, limit: TrialLimit, calls: Sequence[list[Any]], index: int
     ) -> Trial:
         running = self.running
         if len(running) >= CHILDREN_MAX:
             self._abandon(running[-1])  # the older ones are closer to their verdicts
-        child, self.spare = self.spare, None
+        child = self.spare
+        self.spare = None
         if child is None:
             try:
                 seconds_max = self._settings.write_seconds_max
@@ -138,7 +139,7 @@ class Trials:
             except OSError as error:
                 why = f"it needs a separate process ({error.strerror})"
                 raise TryAgain(f"{call_id.command} was not executed: {why}") from None
-        child.start(place)
+        child.start(index)
         trial = self.pending[call_id] = Trial(call_id, limit, self._system.monotonic(), child)
         return trial
 
@@ -165,7 +166,8 @@ class Trials:
         if report == PASSED:
             self._suspects.acquit(trial.call_id)
             self.close_spare()
-            self.spare, trial.child = child, None
+            self.spare = child
+            trial.child = None
             self._end(trial, None)
         elif report == NOT_DUE:
             self._end(trial, TryAgain(f"{trial.call_id.command} is not due"))
@@ -175,7 +177,9 @@ class Trials:
     def _end(self, trial: Trial, error: RaftException | None) -> None:
         if trial.child is not None:
             trial.child.close()
-        trial.child, trial.ended, trial.error = None, self._system.monotonic(), error
+        trial.child = None
+        trial.ended = self._system.monotonic()
+        trial.error = error
 
     def _is_overdue(self, trial: Trial) -> bool:
         if not trial.limit.is_final:  # meanwhile the call may have become slow on its first node

@@ -25,7 +25,7 @@ from pyraft_fast._server.time_limits.watches import (
     ReadWatch,
     Watch,
     WriteWatch,
-    where,
+    program_line,
 )
 
 logger = get_logger(__name__)
@@ -75,7 +75,13 @@ class Watchdog:
     """The serving thread starts and stops it. Nodes on virtual time never start theirs."""
 
     def __init__(
-        self, host: Host, settings: Settings, system: System, writes: WriteWatch, reads: ReadWatch
+        self,
+        host: Host,
+        settings: Settings,
+        system: System,
+        writes: WriteWatch,
+        reads: ReadWatch,
+        on_debugger: Callable[[], None],
     ) -> None:
         self.write_watch = writes
         self.read_watch = reads
@@ -85,7 +91,7 @@ class Watchdog:
         self._warn_at: dict[tuple[Policy, str], float] = {}
         self._debugged_at = float("-inf")
         # Called in the watchdog's thread while a debugger holds a command.
-        self.on_debugger: Callable[[], None] = lambda: None
+        self._on_debugger = on_debugger
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -131,7 +137,7 @@ class Watchdog:
         command, seconds = watch.sample(now)
         if command and _is_in_debugger(watch):
             self._debugged_at = now
-            self.on_debugger()
+            self._on_debugger()
         seconds = min(seconds, now - self._debugged_at)
         seconds_max = policy.seconds_max(self._settings)
         if policy.holds_up_cluster:
@@ -153,7 +159,7 @@ class Watchdog:
     def _give_up(self, command: str, seconds: float) -> None:
         """An interruption strikes only in Python code, and not in `time.sleep`, for example."""
         line = _current_line(self.write_watch)
-        self.write_watch.hung = (
+        self.write_watch.declare_hung(
             f"{command} has run for {seconds:.0f} s and cannot be interrupted{line}; "
             "restart this node"
         )
@@ -175,4 +181,4 @@ def _current_line(watch: Watch) -> str:
     frame = sys._current_frames().get(watch.thread)
     if frame is None:
         return ""
-    return where(reversed([*traceback.walk_stack(frame)]))
+    return program_line(reversed([*traceback.walk_stack(frame)]))

@@ -26,11 +26,13 @@ cdef class ReadWatch(Watch):
 
 @cython.final
 cdef class WriteWatch(Watch):
-    cdef public str hung
+    cdef readonly str hung
     cdef object _host, _link, _monotonic, _on_slow
     cdef double _began, _reported_until
-    cdef bint _is_staged, _has_leases
+    cdef bint _is_in_pipeline, _has_leases
 
-    cpdef begin(self, bint is_staged, bint goes_on=*)
+    cpdef begin(self, bint is_in_pipeline, bint is_resumed=*)
+    cdef call_began(self, command)
+    cdef call_ended(self)
     cpdef end(self)
     cpdef bint report_delay(self, double now) except -1

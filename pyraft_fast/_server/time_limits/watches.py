@@ -13,7 +13,7 @@ from types import FrameType
 from typing import Any, Final
 
 from pyraft_fast._commands.state import rules, ttl_pause
-from pyraft_fast._commands.state.computed import Executor, Interrupted
+from pyraft_fast._commands.state.computed import Executor, Interrupted, NamedRead
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import raise_pending_interruption
 from pyraft_fast._ipc.system import System
@@ -105,7 +105,7 @@ class ReadWatch(Watch):
         self._executor = executor
         self._is_replicated = is_replicated
 
-    def run(self, run: Any, words: list[Any]) -> Any:
+    def run(self, run: NamedRead, words: list[Any]) -> Any:
         """Call `run.read(words)`. Raises CommandError if that reaches the time limit."""
         if self.command:  # inside another read
             return run.read(words)
@@ -113,7 +113,7 @@ class ReadWatch(Watch):
             return self._run_armed(run, words)
         except Interrupted as interruption:
             self.disarm()  # it may have struck while the read cleaned up
-            line = where(traceback.walk_tb(interruption.__traceback__))
+            line = program_line(traceback.walk_tb(interruption.__traceback__))
         error = CommandError(
             f"{run.name} was interrupted after {self._settings.read_seconds_max} s{line}; make it "
             "shorter, run it on a snapshot, or raise --read-timeout"
@@ -121,7 +121,7 @@ class ReadWatch(Watch):
         self._executor.abort(error)
         raise error
 
-    def _run_armed(self, run: Any, words: list[Any]) -> Any:
+    def _run_armed(self, run: NamedRead, words: list[Any]) -> Any:
         self._serial += 1
         self.thread = get_ident()
         self.command = run.name
@@ -157,20 +157,32 @@ class WriteWatch(Watch):
         self._began = 0.0
         self._reported_until = 0.0
         # Other nodes wait only for the writes on the leader's stage.
-        self._is_staged = False
+        self._is_in_pipeline = False
         self._has_leases = False
 
-    def begin(self, is_staged: bool, goes_on: bool = False) -> None:
-        """The loop begins to run calls. With `goes_on`, they are the rest of a slow batch."""
+    def begin(self, is_in_pipeline: bool, is_resumed: bool = False) -> None:
+        """The loop begins to run calls. With `is_resumed`, they are the rest of a slow batch."""
         store = self._host.store
         can_extend = store.level >= rules.EXTENDED_LEASES
         self._has_leases = can_extend and ttl_pause.has_leases(store.databases)
         self.thread = get_ident()
         with self.lock:
-            self._is_staged = is_staged
+            self._is_in_pipeline = is_in_pipeline
             self._began = self._monotonic()
-            if not goes_on:
+            if not is_resumed:
                 self._reported_until = self._began
+
+    def call_began(self, command: str) -> None:
+        """From now on, the watchdog may interrupt this thread."""
+        self.command = command
+
+    def call_ended(self) -> None:
+        """If `is_interrupting` is set after this, the caller must also `disarm`."""
+        self.command = ""
+
+    def declare_hung(self, reason: str) -> None:
+        """Make the node's liveness probe fail until the call returns."""
+        self.hung = reason
 
     def end(self) -> None:
         """The loop goes on with its other work."""
@@ -178,7 +190,7 @@ class WriteWatch(Watch):
         with self.lock:
             is_slow = self.report_delay(now) or now - self._began >= BUSY_SECONDS
             # The link belongs to the loop again, so the watchdog must report nothing more.
-            self._is_staged = False
+            self._is_in_pipeline = False
             self.hung = ""
         if is_slow:
             self._on_slow()
@@ -194,7 +206,7 @@ class WriteWatch(Watch):
         renewals have to wait.
         """
         waited = now - self._reported_until
-        if not self._is_staged or waited < BUSY_SECONDS:
+        if not self._is_in_pipeline or waited < BUSY_SECONDS:
             return False
         self._reported_until = now
         self._link.send_note("", BUSY)
@@ -203,7 +215,7 @@ class WriteWatch(Watch):
         return True
 
 
-def where(frames: Iterable[tuple[FrameType, int]]) -> str:
+def program_line(frames: Iterable[tuple[FrameType, int]]) -> str:
     """Name the innermost line of the program, as in ", at shop.py:12". Frames go inwards."""
     in_program = ""
     # An installed program looks like a library. Its line is the last one, unless that is ours.

@@ -21,14 +21,14 @@ cdef class OpenBatch(CallTally):
     cdef public list ops
     cdef public Py_ssize_t nbytes
     cdef public double born
-    cdef public dict traces
 
     cdef reset(self)
 
 
 @cython.final
 cdef class SentBatch:
-    cdef public long long code
+    cdef readonly long long schema_checksum
+    cdef readonly bint needs_leader, has_calls
     cdef public unsigned long long number
     cdef public Py_ssize_t count
     cdef public Py_ssize_t nbytes
@@ -42,5 +42,6 @@ cdef class SentBatch:
 
 @cython.locals(sent=SentBatch)
 cpdef SentBatch sent_batch(
-    unsigned long long number, double deadline, Py_ssize_t count, bytes payload, list ops
+    unsigned long long number, double deadline, Py_ssize_t count, bytes payload, list ops,
+    CallTally calls
 )

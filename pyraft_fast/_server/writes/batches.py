@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from pyraft_fast._commands.words import Words
-from pyraft_fast._native._entry import Batch
+from pyraft_fast._native._entry import Batch, packb
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.machine_writes.routing import CallTally
@@ -30,7 +30,9 @@ class PiggybackedRead:
 def piggybacked_read(requester: Requester, command: BoundCommand, words: Words) -> PiggybackedRead:
     """A read whose answer goes to `requester`."""
     read = PiggybackedRead.__new__(PiggybackedRead)
-    read.requester, read.command, read.words = requester, command, words
+    read.requester = requester
+    read.command = command
+    read.words = words
     return read
 
 
@@ -50,7 +52,6 @@ class OpenBatch(CallTally):
         self.ops: Ops = []
         self.nbytes = 0  # of the commands
         self.born = 0.0
-        self.traces: dict[int, str] | None = None  # the `traceparent` of calls, by position
         self.clear_tally()
 
 
@@ -60,11 +61,15 @@ class SentBatch:
     number: int
     deadline: float
     count: int
-    code: int  # as in `OpenBatch`
     nbytes: int  # of the payload
     ops: Ops | None
     parts: list[bytes]  # of the payload
-    traces: bytes  # see `pipe.BatchToExecute`
+
+    # These are copied from its `CallTally`, for the leader.
+    needs_leader: bool
+    has_calls: bool
+    schema_checksum: int
+    traces: bytes
 
     def add(self, count: int, payload: bytes, ops: Ops) -> None:
         """Record more commands that were sent as part of this batch."""
@@ -75,15 +80,29 @@ class SentBatch:
             self.ops += ops
 
     @property
+    def has_timed_out(self) -> bool:
+        return self.ops is None
+
+    @property
     def payload(self) -> bytes:
         """All commands, encoded."""
         return self.parts[0] if len(self.parts) == 1 else b"".join(self.parts)
 
 
-def sent_batch(number: int, deadline: float, count: int, payload: bytes, ops: Ops) -> SentBatch:
+def sent_batch(
+    number: int, deadline: float, count: int, payload: bytes, ops: Ops, calls: CallTally
+) -> SentBatch:
     """A batch as it is first sent. It takes over `ops`."""
     sent = SentBatch.__new__(SentBatch)
-    sent.number, sent.deadline, sent.count, sent.code = number, deadline, count, 0
-    sent.nbytes, sent.parts, sent.ops = len(payload), [payload], ops
-    sent.traces = b""
+    sent.number = number
+    sent.deadline = deadline
+    sent.count = count
+    sent.nbytes = len(payload)
+    sent.parts = [payload]
+    sent.ops = ops
+
+    sent.needs_leader = calls.needs_leader()
+    sent.has_calls = calls.call_count > 0
+    sent.schema_checksum = calls.schema_checksum
+    sent.traces = packb(calls.traces) if calls.traces else b""
     return sent

@@ -1,6 +1,5 @@
 cimport cython
 
-from pyraft_fast._commands.machine_call cimport trace_of
 from pyraft_fast._native._entry cimport add_command
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.writes.batches cimport OpenBatch, SentBatch, piggybacked_read, sent_batch
@@ -8,10 +7,11 @@ from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.dispatch.requester cimport Requester
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._server.dispatch.command_stats cimport CommandStats
+from pyraft_fast._server.machine_writes.routing cimport BatchRouter
 from pyraft_fast._server.writes.flow cimport FlowControl
 
 cdef Bounds bounds
-cdef Py_ssize_t BATCH_CALLS_MAX
+cdef OpenBatch NO_CALLS
 
 
 cdef class Proposer:
@@ -19,7 +19,7 @@ cdef class Proposer:
     cdef public object _sink
     cdef public list senders_to_flush
     cdef readonly FlowControl flow
-    cdef public object _arm
+    cdef public object _sweep_soon
     cdef public unsigned long long start
     cdef public bint serving
     cdef public object why_held
@@ -32,8 +32,8 @@ cdef class Proposer:
     cdef public SentBatch _growing
     cdef public unsigned long long _next_number
     cdef public bint _turn_scheduled
-    cdef public Py_ssize_t _seen
-    cdef public Py_ssize_t _still
+    cdef public Py_ssize_t _seen_count
+    cdef public Py_ssize_t _idle_turns
     cdef public CommandStats refused
     cdef bint _has_progressed, _has_timed_out
     cdef readonly long long added_bytes
@@ -42,16 +42,13 @@ cdef class Proposer:
     cdef bint _was_lone
     cdef readonly bint is_delegated
     cdef object _direct_lock
-    cdef object _stage
-    cdef dict _codes
-    cdef unsigned long long _staged_number
-    cdef unsigned long long _returned_number
+    cdef readonly BatchRouter router
 
     cpdef write(self, Requester requester, words, long long target)
-    cdef _note_calls(self, OpenBatch batch, target, words)
+    cdef _note_calls(self, OpenBatch batch, long long target, words)
     cdef _enter(self, Requester requester, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)
-    cdef _close_full(self, OpenBatch batch)
+    cdef _close_if_full(self, OpenBatch batch)
     cpdef Py_ssize_t piggybacks_left(self, Requester requester) except? -1
     cpdef bint may_piggyback(self, Requester requester) except -1
     cpdef piggyback(self, Requester requester, command, words)
@@ -65,12 +62,12 @@ cdef class Proposer:
     cpdef bint take_turn(self) except -1
     cpdef end_turn(self)
     @cython.locals(count=Py_ssize_t)
-    cdef bint _joins(self, OpenBatch batch, SentBatch sent) except -1
+    cdef bint _try_append(self, OpenBatch batch, SentBatch sent) except -1
     @cython.locals(count=Py_ssize_t)
     cdef bint _may_grow(self, OpenBatch batch) except -1
     cdef bint _has_space(self, OpenBatch batch) except -1
     cdef _close(self)
-    cdef OpenBatch _fresh(self)
+    cdef OpenBatch _open_next(self)
     cdef _send_unsent(self)
     @cython.locals(batch=OpenBatch)
     cdef OpenBatch _next_unsent(self)

@@ -27,9 +27,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterable
 from itertools import islice
-from typing import Any, Final, TypeAlias
-
-from msgspec import Struct
+from typing import Any, Final
 
 from pyraft_fast._base.limits import (
     ANSWER_SECONDS_MAX,
@@ -37,11 +35,9 @@ from pyraft_fast._base.limits import (
 )
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
-from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
-from pyraft_fast._ipc.pipe import BatchToExecute
-from pyraft_fast._native._entry import Batch, add_command, packb
+from pyraft_fast._native._entry import Batch, add_command
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.bounds import ANSWER_SECONDS, bounds
@@ -50,6 +46,7 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadGroup
+from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.writes.batches import (
     OpenBatch,
     Ops,
@@ -63,32 +60,9 @@ from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgai
 
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
-STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
+IDLE_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
 GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
-# A batch has few calls to machines, since all run again if an item that they saw expires.
-BATCH_CALLS_MAX: Final = 64
-
-NO_CALLS_CODE: Final = 1  # for a batch that passes the stage only to keep its place
-
-
-class StageRequest(Struct, frozen=True):
-    """The contents of a batch for the stage. `BatchToExecute` explains the fields."""
-
-    count: int
-    code: int
-    payload: bytes
-    traces: bytes
-
-    def as_batch(self, incarnation: int, start: int, number: int) -> BatchToExecute:
-        """These contents as the batch `number` of a node's session."""
-        return BatchToExecute(
-            incarnation, start, number, self.count, self.code, self.payload, self.traces
-        )
-
-
-EMPTY_REQUEST: Final = StageRequest(count=0, code=NO_CALLS_CODE, payload=b"", traces=b"")
-# Takes the session's start, the batch's number and its contents.
-SendToStage: TypeAlias = Callable[[int, int, StageRequest], None]
+NO_CALLS: Final = OpenBatch(0.0)  # the tally of a write that another thread sends
 
 
 def timeout_clock(now: float, serving: bool) -> float:
@@ -104,12 +78,14 @@ class Proposer:
         loop: asyncio.AbstractEventLoop,
         senders_to_flush: list[Requester],
         resume: Callable[[], None],
-        arm: Callable[[], None],
+        sweep_soon: Callable[[], None],
+        router: BatchRouter,
     ) -> None:
         self._loop = loop
         self._time = loop.time
-        self._arm = arm  # schedules `sweep`
+        self._sweep_soon = sweep_soon
         self.senders_to_flush = senders_to_flush
+        self.router = router
         self.flow = FlowControl(loop.time, resume)
         self.refused = CommandStats()  # writes that failed without reaching their handler
         self.added_bytes = 0  # the size of all writes so far
@@ -131,8 +107,8 @@ class Proposer:
         self._growing: SentBatch | None = None  # the last sent batch, while it can grow
         self._turn_scheduled = False
         # The commands in the open batch when it was last left open, and the turns without new ones.
-        self._seen = 0
-        self._still = 0
+        self._seen_count = 0
+        self._idle_turns = 0
 
         # On a full node, each batch begins with a mark; see `growth`.
         self.is_out_of_memory = False
@@ -148,17 +124,6 @@ class Proposer:
         self._was_lone = False  # the batch that was applied last had a single command
         self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
 
-        # Calls to machines
-        self._stage: SendToStage | None = None
-        self._codes: dict[str, int] = {}  # see `Executor.schema_checksums`
-        self._staged_number = 0  # the newest pending batch that needs the stage
-        self._returned_number = 0  # the newest batch that this node had to compute itself
-
-    def use_stage(self, send: SendToStage, codes: dict[str, int]) -> None:
-        """Send batches with any of these writes through `Stage.send`."""
-        self._stage = send
-        self._codes = codes
-
     # Adding commands
 
     def write(self, requester: Requester, words: Words, target: int) -> None:
@@ -169,9 +134,8 @@ class Proposer:
         self._grown_to(batch, add_command(batch.commands, words, target))
         self._enter(requester, batch, 1)
         batch.ops.append(requester)
-        if self._codes:
-            self._note_calls(batch, target, words)
-        self._close_full(batch)
+        self._note_calls(batch, target, words)
+        self._close_if_full(batch)
 
     def _open_for_writes(self) -> OpenBatch:
         batch = self.open
@@ -193,19 +157,13 @@ class Proposer:
         return len(requesters) == len(self.open.commands)
 
     def _note_calls(self, batch: OpenBatch, target: int, words: Words) -> None:
-        """Record what a command needs from the stage."""
-        name = words[0]
-        if "." in name or target == SYSTEM_TARGET:
-            batch.tally(target, words, self._codes, None, 0)
-            if batch.has_watched_call:
-                batch.calls += BATCH_CALLS_MAX  # a watched call has to end its batch
-            traceparent = trace_of(words)
-            if traceparent is not None:
-                batch.traces = batch.traces or {}
-                batch.traces[len(batch.commands) - 1] = traceparent
+        """Show the router a command that has just been added to `batch`."""
+        traceparent = self.router.command_added(batch, target, words)
+        if traceparent is not None:
+            batch.add_trace(len(batch.commands) - 1, traceparent)
 
     def follow(self, requester: Requester) -> None:
-        """Piggyback the next read of `requester`, so that it sees all writes proposed here so far."""
+        """Let a requester's next read piggyback, so that it sees all writes proposed here."""
         if not requester.reads.size:
             self._enter(requester, self.open, 0)
 
@@ -216,13 +174,13 @@ class Proposer:
         requester.wrote(self.serial, writes)
         if requester.reads.size:
             for group, command, words in requester.withdraw_reads():
-                self._counts_from(batch, requester, group)
+                self._inherit_deadline(batch, requester, group)
                 self.piggyback(requester, command, words)
 
-    def _close_full(self, batch: OpenBatch) -> None:
+    def _close_if_full(self, batch: OpenBatch) -> None:
         most = bounds.batch_commands_max
         is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
-        if is_long or batch.nbytes >= bounds.batch_bytes_soft or batch.calls >= BATCH_CALLS_MAX:
+        if is_long or batch.nbytes >= bounds.batch_bytes_soft or batch.must_close():
             self._close()
             self._send_unsent()
 
@@ -251,10 +209,11 @@ class Proposer:
         sender: Requester,
         commands: list[tuple[BoundCommand, list[str]]],
     ) -> None:
-        """Put writes and reads into one batch, with nothing between them.
+        """Put the writes and reads of a transaction into one batch, with nothing between them.
 
-        `requester` gets their answers. Among the other commands of `sender`, they count as one write.
-        Raises CommandError, and proposes none of them, if they do not fit.
+        `requester` is the transaction, and gets their answers. `sender` is its connection, among
+        whose commands they count as one write. Raises CommandError, and proposes none of them, if
+        they do not fit into a batch.
         """
         if sender.noop_writes:
             self.propose_queued(sender)
@@ -270,13 +229,12 @@ class Proposer:
         for command, words in commands:
             if command.write:
                 batch.ops.append(requester)
-                if self._codes:
-                    self._note_calls(batch, command.target, words)
+                self._note_calls(batch, command.target, words)
             else:
                 batch.ops.append(piggybacked_read(requester, command, words))
                 sender.count_piggybacks(1)
         requester.expect(len(commands))
-        self._close_full(batch)
+        self._close_if_full(batch)
 
     def _add_writes(self, commands: list[tuple[BoundCommand, list[str]]]) -> None:
         """Encode all writes among `commands` into the open batch, or none of them."""
@@ -297,21 +255,20 @@ class Proposer:
         batch = OpenBatch(self._time())
         requester = Requester()
         batch.nbytes = batch.commands.add(words, target)
-        if self._codes:
-            self._note_calls(batch, target, words)
+        self._note_calls(batch, target, words)
         batch.ops.append(requester)
         requester.expect(1)
         self._unsent.append(batch)
         for _ in range(self._unsent.size - 1):
             self._unsent.append(self._unsent.popleft())
         self.flow.unsent_bytes += batch.nbytes
-        self._arm()
+        self._sweep_soon()
         self._schedule()
 
     def tick(self) -> None:
         """Propose an empty batch, whose timestamp expires keys."""
         self._unsent.append(OpenBatch(self._time()))
-        self._arm()
+        self._sweep_soon()
         self._schedule()
 
     def propose_queued(self, requester: Requester) -> None:
@@ -325,7 +282,7 @@ class Proposer:
                 batch = self.open
                 try:
                     self.write(requester, words, command.target)
-                    self._counts_from(batch, requester, group)
+                    self._inherit_deadline(batch, requester, group)
                     reads.popleft()
                     continue
                 except CommandError as error:
@@ -347,7 +304,7 @@ class Proposer:
         self.open.born = min(self.open.born, since)
         return since + ANSWER_SECONDS
 
-    def _counts_from(self, batch: OpenBatch, requester: Requester, group: ReadGroup) -> None:
+    def _inherit_deadline(self, batch: OpenBatch, requester: Requester, group: ReadGroup) -> None:
         """Keep the deadline of a command that moves from `group` to `batch`.
 
         Answers are given in order, so the whole batch inherits it.
@@ -359,7 +316,7 @@ class Proposer:
     def _first(self, batch: OpenBatch) -> None:
         """Start a batch's timeout, and schedule sending it."""
         batch.born = self._time()
-        self._arm()
+        self._sweep_soon()
         self._schedule()
 
     # Sending
@@ -381,8 +338,8 @@ class Proposer:
         """Send the open batch at the end of a turn, unless it is worth letting it grow."""
         batch = self.open
         self._turn_scheduled = False
-        if self._growing is not None and batch.ops and self._joins(batch, self._growing):
-            self._fresh()
+        if self._growing is not None and batch.ops and self._try_append(batch, self._growing):
+            self._open_next()
             return
         if self._may_grow(batch):
             self._schedule()
@@ -391,13 +348,13 @@ class Proposer:
             self._close()
         self._send_unsent()
 
-    def _joins(self, batch: OpenBatch, sent: SentBatch) -> bool:
+    def _try_append(self, batch: OpenBatch, sent: SentBatch) -> bool:
         """Add this turn's commands to the last sent batch, if consensus has not taken it yet."""
         count = len(batch.commands)
         if (
             sent.ops is None
             or not count  # only reads
-            or batch.code
+            or batch.needs_leader()
             or self._unsent.size
             or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
             or not self._has_space(batch)
@@ -419,13 +376,13 @@ class Proposer:
         only while commands keep arriving. Turns can be very short, so a few empty ones are allowed.
         """
         count = len(batch.ops)
-        self._still = 0 if count > self._seen else self._still + 1
-        self._seen = count
+        self._idle_turns = 0 if count > self._seen_count else self._idle_turns + 1
+        self._seen_count = count
         return (
             count > 0
             and self._has_space(batch)
             and self._sink.is_behind()
-            and self._still <= STILL_TURNS_MAX
+            and self._idle_turns <= IDLE_TURNS_MAX
             and self._time() - batch.born < GROW_SECONDS_MAX
         )
 
@@ -433,24 +390,24 @@ class Proposer:
         """Whether `batch` can be sent now."""
         if not self.serving or self.start == 0:
             return False
-        if self._returned_number and self._sent.size:  # each pauses the stage, so gather more
+        if self.router.sends_one_at_a_time and self._sent.size:
             return False
         return self.flow.has_room(self._sent.size, batch.nbytes)
 
     def _close(self) -> None:
-        batch = self._fresh()
+        batch = self._open_next()
         self._unsent.append(batch)
         self.flow.unsent_bytes += batch.nbytes
         self.flow.check_full(self._unsent.size)
 
-    def _fresh(self) -> OpenBatch:
+    def _open_next(self) -> OpenBatch:
         """Open a new batch, and return the previous one."""
         batch = self.open
         self.open = OpenBatch(0.0) if self._spare is None else self._spare
         self._spare = None
         self.serial += 1
-        self._seen = 0
-        self._still = 0
+        self._seen_count = 0
+        self._idle_turns = 0
         return batch
 
     def _send_unsent(self) -> None:
@@ -467,46 +424,31 @@ class Proposer:
         count = len(batch.commands)
         deadline = batch.born + ANSWER_SECONDS
         payload = batch.commands.take()
-        sent = sent_batch(self._next_number, deadline, count, payload, batch.ops)
+        sent = sent_batch(self._next_number, deadline, count, payload, batch.ops, batch)
         self._keep(sent)
-        if batch.code:
-            sent.code = batch.code
-            self._staged_number = sent.number
-        if batch.traces:
-            sent.traces = packb(batch.traces)
+        self.router.batch_numbered(sent.number, batch)
         batch.reset()
         self._spare = batch
         self._growing = sent if self._propose(sent) else None
 
     def _propose(self, batch: SentBatch) -> bool:
         """Send a numbered batch on its way. Returns whether `add` can extend it."""
-        if not self._staged_number or self._stage is None:
-            return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
-        self._stage(self.start, batch.number, self._for_stage(batch))
-        return False
+        if self.router.is_via_leader:
+            self.router.send_to_leader(self.start, batch)
+            return False
+        return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
 
-    def _for_stage(self, batch: SentBatch) -> StageRequest:
-        """Return what the stage gets of a batch.
-
-        Its calls are left out once their callers have timed out, since one of them may be what has
-        hung the last leader. Whichever copy comes first in the log counts.
-        """
-        if batch.code > NO_CALLS_CODE and batch.ops is None:
-            return EMPTY_REQUEST
-        return StageRequest(batch.count, batch.code or NO_CALLS_CODE, batch.payload, batch.traces)
-
-    def returned(self, number: int) -> StageRequest | None:
-        """Like `_for_stage`, for a batch that the leader cannot compute. None unless pending."""
+    def find_sent(self, number: int) -> SentBatch | None:
+        """The batch with this number, if it is still pending."""
         for batch in self._sent:
             if batch.number == number:
-                self._returned_number = number
-                return self._for_stage(batch)
+                return batch
         return None
 
     @property
-    def oldest_staged(self) -> int:
-        """The number of the oldest pending batch, if any has to pass the stage; otherwise 0."""
-        return self._sent.at(0).number if self._staged_number else 0
+    def oldest_via_leader(self) -> int:
+        """The number of the oldest pending batch, if any needs the leader's pipeline; else 0."""
+        return self._sent.at(0).number if self.router.is_via_leader else 0
 
     def restart_timeouts(self) -> None:
         """The cluster is at work on what comes before the pending batches."""
@@ -517,9 +459,9 @@ class Proposer:
         for batch in (*self._unsent, self.open):
             batch.born = now
 
-    def stage_is_busy(self) -> None:
-        """A slow call holds up the stage, which does not count against the batches that need it."""
-        if self._staged_number:
+    def pipeline_is_busy(self) -> None:
+        """Restart the timeouts if our batches are waiting for a machine's slow call."""
+        if self.router.is_via_leader:
             self.restart_timeouts()
 
     def is_stuck(self) -> bool:
@@ -581,10 +523,10 @@ class Proposer:
         """
         commands = Batch()
         add_command(commands, words, 0)
-        if self._codes and "." in words[0]:
-            return False  # it may need the stage
+        if self.router.may_be_call(words):
+            return False
         payload = commands.take()
-        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [requester])
+        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [requester], NO_CALLS)
         # Create no containers under the lock: a garbage collection could run the program's code.
         if not self._direct_lock.acquire(False):
             return False
@@ -620,16 +562,14 @@ class Proposer:
         if self._unsent.size or self.flow.is_full or self.open.ops:
             self.flow.widen(batch.nbytes)
             self._schedule()
-        if number > self._returned_number:
-            self._returned_number = 0
-        self._was_lone = batch.count == 1 and not batch.code
+        self.router.batch_applied(number)
+        self._was_lone = batch.count == 1 and not batch.needs_leader
         return batch.ops
 
     def _next_sent(self) -> SentBatch:
         batch = self._sent.popleft()
         self.flow.sent_bytes -= batch.nbytes
-        if batch.number == self._staged_number:
-            self._staged_number = 0
+        self.router.batch_retired(batch.number)
         if batch is self._growing:
             self._growing = None
         return batch
@@ -672,8 +612,7 @@ class Proposer:
         sent = self._sent
         self._sent = Queue()
         self.flow.sent_bytes = 0
-        self._staged_number = 0
-        self._returned_number = 0
+        self.router.session_ended()
         for batch in sent:
             if batch.ops:
                 self._refuse(batch.ops, error)
@@ -683,13 +622,13 @@ class Proposer:
         while self._unsent.size:
             self._refuse(self._next_unsent().ops, error)
         if self.open.ops:
-            self._refuse(self._fresh().ops, error)
+            self._refuse(self._open_next().ops, error)
         self.flow.relieve(self._unsent.size)
 
     def sweep(self, now: float) -> None:
         """Fail overdue batches, and all earlier ones so that answers stay in order.
 
-        A later batch can be due first if it inherited a deadline (`_counts_from`).
+        A later batch can be due first if it inherited a deadline (`_inherit_deadline`).
         """
         has_progressed = self._has_progressed
         self._has_progressed = False
@@ -711,7 +650,7 @@ class Proposer:
         for _ in range(unsent):
             self._refuse(self._next_unsent().ops, error)
         if is_open_late:
-            self._refuse(self._fresh().ops, error)
+            self._refuse(self._open_next().ops, error)
         if self._unsent.size or self.open.ops or self.flow.is_full:
             self._schedule()
 

@@ -12,17 +12,17 @@ from pyraft_fast.machines._state.transaction cimport StoreView, MachineTransacti
 cdef object Wait, copied
 
 cdef list _short_delta(Overlay overlay, StoreChange change)
-@cython.locals(patched=dict)
+@cython.locals(patched=dict, is_patchable=bint)
 cdef dict _with_patches(Overlay overlay, dict items)
 cdef list _moved_names(Overlay overlay, StoreChange change)
 
 
 cdef class MachineExecutor(Executor):
-    cdef readonly dict writes, sole_parts
-    cdef public object steps
+    cdef readonly dict writes, _sole_views
+    cdef object _get_steps
     cdef MachineTransaction _transaction
     cdef InFlight _in_flight
-    cdef object _find_part, _rng
+    cdef object _find_view, _rng
     cdef long long _calls, _seeded
     cdef bint _watches_unknown, _has_met_unknown
 
@@ -35,5 +35,5 @@ cdef class MachineExecutor(Executor):
     @cython.locals(view=StoreView, change=StoreChange)
     cpdef store(self, list changes)
     cdef _store_through(self, StoreView view, StoreChange change)
-    cpdef answer(self, words, LoggedResult result, error, bint is_awaited, bint stays_packed)
-    cpdef value_of(self, LoggedResult result, error, bint is_awaited, bint stays_packed)
+    cpdef answer(self, words, LoggedResult result, error, bint is_awaited, bint keeps_types)
+    cpdef value_of(self, LoggedResult result, error, bint is_awaited, bint keeps_types)

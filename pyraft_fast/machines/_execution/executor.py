@@ -6,7 +6,7 @@ Storing a result needs none of the program's code, not even the machine's class.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from threading import get_ident
 from typing import Any, Final, TypeAlias
@@ -57,24 +57,43 @@ FindRun: TypeAlias = Callable[[Words], CommandRun]
 
 
 class MachineExecutor(Executor):
-    """See the base class. `find_part` gives the part that stands for a store now, if any."""
+    """See the base class. `find_view` gives the part that stands for a store now, if any."""
 
     def __init__(
-        self, transaction: MachineTransaction, find_part: Callable[[str], StoreView | None]
+        self,
+        transaction: MachineTransaction,
+        find_view: Callable[[str], StoreView | None],
+        get_steps: Callable[[], SwitchSteps],
     ) -> None:
         Executor.__init__(self)
         self._transaction = transaction
         self._in_flight = InFlight(transaction)
-        self._find_part = find_part
-        # The parts of the machines that have only one class, by title.
-        self.sole_parts: dict[str, StoreView] = {}
+        self._find_view = find_view
+        # The views of the machines that have only one version, by the name of their store.
+        self._sole_views: dict[str, StoreView] = {}
         self.writes: dict[str, FindRun] = {}
-        self.steps: SwitchSteps  # the registry is built from this executor, and is set later
+        self._get_steps = get_steps
         self._rng = SeededRandom(0)
         self._calls = 0
         self._seeded = 0
         self._watches_unknown = False
         self._has_met_unknown = False
+
+    def add_machine(self, timer_writes: Iterable[str]) -> None:
+        """Register a version of a machine, with the hidden writes that run its timers."""
+        self.timer_writes.update(timer_writes)
+        # Batches go to the leader only if this dict has an item. A migration needs that even if its
+        # machine has no writes.
+        self.schema_checksums[COMPUTED_STEP] = 0
+
+    def add_sole_view(self, view: StoreView) -> None:
+        """Register a store of a machine that has one version, so that its view never changes."""
+        self._sole_views[view.title] = view
+
+    def add_write(self, spelling: str, find: FindRun, schema_checksum: int) -> None:
+        """Register a write under one spelling of its name."""
+        self.writes[spelling] = find
+        self.schema_checksums[spelling] = schema_checksum
 
     @property
     def random(self) -> SeededRandom:
@@ -127,7 +146,7 @@ class MachineExecutor(Executor):
         transaction.tracker.begin_machine_write(copied)
         try:
             if find is None:
-                answer: object = self.steps.compute_switch(words)
+                answer: object = self._get_steps().compute_switch(words)
             elif self._watches_unknown:
                 answer = self._write_tentatively(find(words), words)
             else:
@@ -195,15 +214,15 @@ class MachineExecutor(Executor):
         if words[0] == COMPUTED_STEP:
             values = None if result.is_error else result.value()
             store = getattr(self, "store")  # noqa: B009 - a cpdef method
-            self.steps.finish_switch(words, values, partial(store, result.changes))
+            self._get_steps().finish_switch(words, values, partial(store, result.changes))
         else:
             self.store(result.changes)
 
     def store(self, changes: CallChanges) -> None:
         for change in changes:
-            view = self.sole_parts.get(change.title)
+            view = self._sole_views.get(change.title)
             if view is None:
-                view = self._find_part(change.title)
+                view = self._find_view(change.title)
             if view is None:
                 self._store_without_class(change)
             else:
@@ -251,7 +270,7 @@ class MachineExecutor(Executor):
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         if result.is_wait:
             return self._wait_of(result, words)
@@ -260,18 +279,18 @@ class MachineExecutor(Executor):
                 self.idle.discard(unpinned(words[0].lower()))
         elif not result.is_error:
             self.idle.add(unpinned(words[0].lower()))
-        return self.value_of(result, error, is_awaited, stays_packed)
+        return self.value_of(result, error, is_awaited, keeps_types)
 
     def value_of(
         self,
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         if result.is_error:
             return unpack_error(result.packed, is_awaited) if error is None else error
-        if stays_packed:
+        if keeps_types:
             return result.packed_answer()
         value = result.value()
         return as_data(value) if type(value) is dict else value
@@ -286,7 +305,7 @@ class MachineExecutor(Executor):
     def _room(self, find: FindRun, words: list[Any], key: object, value: object) -> int:
         """1 if a blocked write could finish now, or should get an error."""
         try:
-            return int(not isinstance(self.dry_run(find(words).dry_run, words), Wait))
+            return int(not isinstance(self.guard.dry_run(find(words).dry_run, words), Wait))
         except Exception:
             return 1
 
@@ -323,9 +342,8 @@ def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Store
     """The items, with a patch in place of each long value that replaces another."""
     patched = items
     for name, stored in items.items():
-        if (type(stored) is bytes or type(stored) is str) and len(
-            stored
-        ) >= thresholds.patched_item_bytes_min:
+        is_patchable = type(stored) is bytes or type(stored) is str
+        if is_patchable and len(stored) >= thresholds.patched_item_bytes_min:
             old = overlay.find(name)
             if type(old) is type(stored):
                 if patched is items:

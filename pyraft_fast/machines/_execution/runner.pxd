@@ -9,7 +9,7 @@ from pyraft_fast.machines._values.value_type cimport ValueType
 cdef object PROGRAM, MISSING, loop_or_none, set_loop, new_context, setcontext
 
 
-cdef class GapScreen:
+cdef class MissingDefaultCheck:
     cdef list forms
     cdef ValueType more
 
@@ -39,7 +39,7 @@ cdef class CommandRun:
     cdef public object admitted_name
     cdef public bint is_typed, is_tentative, has_met_unknown
     cdef public Py_ssize_t count
-    cdef public GapScreen screen
+    cdef public MissingDefaultCheck screen
 
     cdef bint enter(self, name) except -1
     cdef value(self, words, Py_ssize_t at)
@@ -58,10 +58,10 @@ cdef class CommandRun:
 cdef class VersionSwitch:
     cdef object _name, _lineage, _check_count, _catalog, _title
     cdef object _active_entry, _run
-    cdef Py_ssize_t _active, _newest_version, _least
+    cdef Py_ssize_t _active, _newest_version, _arguments_min
     cdef Executor _executor
     cdef MachineTransaction _transaction
-    cdef dict _runs, _leasts
+    cdef dict _runs, _arguments_min_by_version
 
     cpdef find(self, words)
     cdef _follow_catalog(self, entry)

@@ -44,7 +44,7 @@ new_context: Final = Context().copy  # an empty one, in a quarter of the constru
 ArgumentReader: TypeAlias = Callable[[Any, bool], object]
 
 
-class GapScreen:
+class MissingDefaultCheck:
     """Finds arguments that lack a generated default. `more` is the type of variadic ones."""
 
     def __init__(self, forms: Sequence[ValueType], more: ValueType | None) -> None:
@@ -124,7 +124,7 @@ class CommandRun:
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
         # Refuses writes that were prepared before a migration's switch.
-        self.screen: GapScreen | None = None
+        self.screen: MissingDefaultCheck | None = None
         self.is_tentative = False  # newer code runs the write again if it meets unknown fields
         # Whether the last write has met such fields.
         self.has_met_unknown = False
@@ -317,10 +317,12 @@ class CommandRun:
 
 
 class VersionSwitch:
-    """Passes each call of a command to the `CommandRun` of the version that is in charge.
+    """Passes each call of a command to the `CommandRun` of the machine's active version.
 
-    `leasts` has the number of arguments that each version needs, and `check_count(version, words)`
-    raises if a call is meant for a later one.
+    During an upgrade, a program has classes for several versions of a machine. The replicated
+    *catalog* says which of them matches the stored state. `arguments_min` has the number of
+    arguments that each version needs. `check_count(version, words)` raises if a call is meant for a
+    later version.
     """
 
     def __init__(
@@ -329,14 +331,14 @@ class VersionSwitch:
         lineage: Versions,
         executor: Executor,
         runs: dict[int, CommandRun],
-        leasts: dict[int, int],
+        arguments_min: dict[int, int],
         check_count: Callable[[int, Words], None],
     ) -> None:
         self._name = name
         self._lineage = lineage
         self._executor = executor
         self._runs = runs
-        self._leasts = leasts
+        self._arguments_min_by_version = arguments_min
         self._check_count = check_count
         self._newest_version = max(runs)
         self._transaction: MachineTransaction = lineage.transaction
@@ -345,7 +347,7 @@ class VersionSwitch:
         self._active = 0  # the version in charge
         self._active_entry: object = None  # the catalog entry that states it, if any does
         self._run: CommandRun | None = None  # None if that version lacks the command
-        self._least = 0
+        self._arguments_min = 0
 
     def find(self, words: Words) -> CommandRun:
         """The run of the version that is in charge. Raises if this node cannot run the call."""
@@ -356,7 +358,7 @@ class VersionSwitch:
             error = self._lineage.refusal(self._name)
             if error is not None:
                 raise error
-        if len(words) <= self._least and "@" not in words[0]:
+        if len(words) <= self._arguments_min and "@" not in words[0]:
             raise arity_error(self._name)
         if self._active < self._newest_version:
             self._check_count(self._active, words)
@@ -367,7 +369,7 @@ class VersionSwitch:
     def _follow_catalog(self, entry: object) -> None:
         active = self._active = self._lineage.active
         self._run = self._runs.get(active)
-        self._least = self._leasts.get(active, 0)
+        self._arguments_min = self._arguments_min_by_version.get(active, 0)
         self._active_entry = entry if self._lineage.entry.version else None
 
     def read(self, words: Words) -> Any:
@@ -376,8 +378,8 @@ class VersionSwitch:
         if self._transaction.is_open and self._transaction.in_direct_read():
             return self._read_in_between(run, words)
         if source_of(words) is PROGRAM:
-            return self._executor.watch_read(run, words)
-        return self._executor.run_read(run, words)
+            return self._executor.guard.run_local_read(run, words)
+        return self._executor.guard.run_remote_read(run, words)
 
     def _read_in_between(self, run: CommandRun, words: Words) -> Any:
         """Run a signal handler's read, and let the read that it has interrupted go on."""

@@ -426,7 +426,7 @@ class MigrationDriver:
         """Call it under the guards of a write. NotImplemented if that has cost another node."""
         words = [what, release.code] if what else [f"{self._lineage.name}.migrate"]
         try:
-            return self._executor.dry_run(lambda _: function(), words)
+            return self._executor.guard.dry_run(lambda _: function(), words)
         except MemoryError:
             raise CommandError("it ran out of memory") from None
 

@@ -29,7 +29,7 @@ OWN: Final = ""  # in place of this node's id
 
 
 class Signature(msgspec.Struct, array_like=True):
-    """How a write is called. `code` is its share in the code of a batch; see `Executor.schema_checksums`."""
+    """How a write is called. `code` is its share in the schema checksum of a batch."""
 
     code: int
     version: int

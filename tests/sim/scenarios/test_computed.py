@@ -12,8 +12,10 @@ import pytest
 
 from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast._base.limits import RECORD_BYTES_MAX
+from pyraft_fast._commands.state.computed import ResultHeader
 from pyraft_fast._native._entry import header
-from pyraft_fast._server.machine_writes import driver as stage
+from pyraft_fast._server.machine_writes import entry as pending_entry
+from pyraft_fast._server.machine_writes import pipeline
 from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncertain
 from pyraft_fast.protocol._failures import RemoteTraceback
 from tests.sim.bugs import named
@@ -286,8 +288,8 @@ def test_an_error_that_resists_copying_reaches_its_caller(odd: Cluster) -> None:
 
 @pytest.mark.long
 def test_an_error_may_be_longer_than_an_entry(odd: Cluster) -> None:
-    stage = odd.leader().service.shard.stage
-    result = stage._executor.run(["odd.shout", RECORD_BYTES_MAX // 2], stage.failure)
+    driver = odd.leader().service.shard.machine_writes
+    result = driver._executor.run(["odd.shout", RECORD_BYTES_MAX // 2], driver._make_failure)
     assert len(result.data) > RECORD_BYTES_MAX
 
 
@@ -323,7 +325,7 @@ def test_a_migration_removes_only_some_items_of_a_table_that_it_renames(cluster:
 def test_results_leave_room_for_long_arguments(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stage, "ENTRY_BYTES_MAX", 6000)
+    monkeypatch.setattr(pending_entry, "ENTRY_BYTES_MAX", 6000)
     assert cluster.request(cluster.follower(), "shop.put", "a" * 5000, {"price": 1}) == 1
     committed = cluster.simulation.checks.rules.committed
     assert max(len(entry.record) for entry in committed.values()) < 6000
@@ -337,11 +339,11 @@ def test_an_error_about_changes_in_flight_waits_for_them(cluster: Cluster) -> No
     assert isinstance(first.value, Uncertain) and isinstance(second.value, Uncertain)
 
 
-@pytest.mark.parametrize(("bytes_max", "runs"), [(stage.IN_FLIGHT_BYTES_MAX, 2), (100_000, 1)])
+@pytest.mark.parametrize(("bytes_max", "runs"), [(pipeline.IN_FLIGHT_BYTES_MAX, 2), (100_000, 1)])
 def test_the_changes_in_flight_are_bounded_in_bytes(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, bytes_max: int, runs: int
 ) -> None:
-    monkeypatch.setattr(stage, "IN_FLIGHT_BYTES_MAX", bytes_max)
+    monkeypatch.setattr(pipeline, "IN_FLIGHT_BYTES_MAX", bytes_max)
     leader, followers = cluster.leader(), cluster.followers()
     cluster.pause(*followers)
     for _ in range(2):
@@ -376,7 +378,7 @@ def test_the_log_grows_by_the_change_and_not_by_the_value(cluster: Cluster) -> N
 def test_long_results_take_effect_at_once_across_a_change_of_leader(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stage, "PART_BYTES", 1000)
+    monkeypatch.setattr(pending_entry, "PART_BYTES", 1000)
     leader, node = cluster.leader(), cluster.follower()
     filling, parts = (
         send(node, "shop.fill", 500),
@@ -394,8 +396,8 @@ def test_results_do_not_count_without_all_their_parts(cluster: Cluster) -> None:
     leader = cluster.leader()
     results = leader.service.shard.applier.results
     head = header(leader.raft.log.read(leader.raft.log.last, leader.raft.log.last + 1, 1)[0].record)
-    whole = stage.ResultHeader(b"id", results.state_id, head.term)
-    assert results.fits(whole, head) and not results.fits(whole._replace(parts=1), head)
+    whole = ResultHeader(b"id", results.state_id, head.term)
+    assert results.is_valid(whole, head) and not results.is_valid(whole._replace(parts=1), head)
 
 
 def test_a_write_is_computed_again_if_its_item_expires_on_the_way(cluster: Cluster) -> None:

@@ -28,15 +28,15 @@ def test_a_repair_overtakes_the_writes_that_wait_for_it():
         cluster.simulation.diverging.struck = cluster.now  # the alarm is expected
         clients = [cluster.client(node) for node in cluster.nodes]
         clients[0].call("counter.add")
-        stage = cluster.leader().service.shard.stage
-        may_compute, stage._may_compute = stage._may_compute, lambda: False  # as if it were busy
+        driver = cluster.leader().service.shard.machine_writes
+        may_execute, driver._may_execute = driver._may_execute, lambda: False  # as if it were busy
         for client in clients:
             client.send("stamp")
         cluster.run(0.002)
         for client in clients:
             client.send("counter.add")
         cluster.run_until(lambda: all(n.service.shard.guard.is_undecided for n in cluster.nodes))
-        stage._may_compute = may_compute
+        driver._may_execute = may_execute
         cluster.run_until(lambda: all(node.info["repairs_uncleared"] for node in cluster.nodes))
         cluster.wait_ready()
         assert cluster.client().call("counter.add") is None

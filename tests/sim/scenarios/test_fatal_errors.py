@@ -12,7 +12,7 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._ipc import pipe
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.cluster.clocks import Clocks
-from pyraft_fast._server.machine_writes.entry import Progress
+from pyraft_fast._server.machine_writes.entry import Execution
 from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.cluster import Cluster
 
@@ -182,18 +182,18 @@ class Tickets(Machine):
 
 
 @pytest.mark.from_source
-def test_a_leader_proposes_nothing_after_its_stage_has_failed(monkeypatch):
+def test_a_leader_proposes_nothing_after_its_pipeline_has_failed(monkeypatch):
     def fail(progress, is_change_set):
         monkeypatch.undo()
-        stage.soon()  # as when another batch arrives before the node has stopped
+        driver.run_soon()  # as when another batch arrives before the node has stopped
         raise MemoryError
 
     with Cluster(machines=[Tickets]) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
-        client, stage = cluster.client(followers[0]), leader.service.shard.stage
+        client, driver = cluster.client(followers[0]), leader.service.shard.machine_writes
         assert client.call("tickets.take") == 1
         errors = stop_slowly(leader)
-        monkeypatch.setattr(Progress, "encode", fail)
+        monkeypatch.setattr(Execution, "encode", fail)
         assert client.call("tickets.take") == 2
         assert errors == ["computing a batch failed: MemoryError()"]
         assert not any(follower.fatal for follower in followers)

@@ -133,16 +133,17 @@ def a_result_reaches_the_log_after_an_outage() -> None:
 
 
 def a_former_leader_computes_by_a_clock_that_is_ahead() -> None:
-    """Its stage has yet to hear that it follows. The leader stamps the entry by its own clock."""
+    """Its driver has yet to hear that it follows. The leader stamps the entry by its own clock."""
     with Cluster(machines=[Door]) as cluster:
         node = cluster.follower()
         assert cluster.request(node, "door.take", "ann", 1)
-        stage = node.service.shard.stage
-        clock = stage._log_time_ms
-        stage._leads, stage._log_time_ms = True, lambda: clock() + 1000
+        driver = node.service.shard.machine_writes
+        clock = driver._log_time_ms
+        node.service.shard.pipeline.leadership_changed(True)
+        driver._log_time_ms = lambda: clock() + 1000
         taken = node.host.request_async("door.take", "bob", 10)
         cluster.run(0.02)
-        stage._log_time_ms = clock
+        driver._log_time_ms = clock
         require(not cluster.wait(taken), "a lease lasts as long as it was granted for")
 
 

@@ -264,7 +264,8 @@ class Server(Shard):
         quiet.waits, quiet.lock, quiet.callbacks = Nobody(), nullcontext(), quiet
         quiet.track = SimpleNamespace(every=0, needs_guard=False)
         self.outcomes = SimpleNamespace(unwritten=[])
-        self.versions = self.dispatch_table = self.expiry = self.stage = self.events = quiet
+        self.versions = self.dispatch_table = self.expiry = quiet
+        self.machine_writes = self.events = quiet
         self.stall: Any = NoStall()
         self.saving: Any = Saved(self.applier)
         quiet.fail = self._fail

@@ -45,15 +45,17 @@ def test_writes_wait_until_every_member_has_reported(
         assert node.store.level == LEVEL_MIN, "the way back stays open"
 
 
-def test_the_stage_waits_for_a_level_that_the_sender_has_seen_first(tmp_path: Path) -> None:
+def test_the_pipeline_waits_for_a_level_that_the_sender_has_seen_first(tmp_path: Path) -> None:
     log, batch = old_log(), Batch()
     batch.add(["set", "key", "new"], 0)
     log.fault = lambda start, number: "drop"
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)
-        stage = service(node).shard.stage
-        node.in_loop(lambda: stage.add(BatchToExecute(78, log.starts, 1, 1, 1, batch.take())))
-        node.in_loop(stage.run)
+        driver = service(node).shard.machine_writes
+        node.in_loop(
+            lambda: driver.batch_arrived(BatchToExecute(78, log.starts, 1, 1, 1, batch.take()))
+        )
+        node.in_loop(driver.run)
         assert not log.proposals
         for nid in "23":
             announce(node, nid, LEVEL)

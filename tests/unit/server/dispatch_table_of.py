@@ -12,4 +12,4 @@ from tests.sim.loop import HandLoop
 
 def dispatch_table_of(host: Any) -> DispatchTable:
     owner = VersionOwner(*[lambda *_: None] * 7, lambda saved, path: False, lambda it: it)
-    return DispatchTable(host, Versions(host, HandLoop(), owner, ""), COMMANDS)
+    return DispatchTable(host, Versions(host, HandLoop(), owner, ""), COMMANDS, lambda *_: None)

@@ -1,4 +1,4 @@
-"""The stage proposes a batch again only if it has to, and disturbs no other batch."""
+"""The driver proposes a batch again only if it has to, and disturbs no other batch."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ def test_earlier_copies_of_batches_in_flight_cause_no_new_ones(tmp_path: Path) -
 
         def send_and_skip() -> None:
             for number in numbers:
-                shard.stage.add(BatchToExecute(78, 1, number, 1, 1, payload))
+                shard.machine_writes.batch_arrived(BatchToExecute(78, 1, number, 1, 1, payload))
             while len(sent) < len(numbers):
-                shard.stage.run()
+                shard.machine_writes.run()
             for number in numbers:
                 head = SimpleNamespace(incarnation=78, start=1, batch=number, time_ms=0)
-                shard.applier.results.on_skipped(head, None)
-                shard.stage.run()
+                shard.machine_writes.entry_skipped(head, None)
+                shard.machine_writes.run()
 
         node.in_loop(send_and_skip)
         assert [entry.batch for entry in sent] == [*numbers]
 
 
-def test_writes_do_not_join_an_entry_that_the_stage_has_sent_since(tmp_path: Path) -> None:
+def test_writes_do_not_join_an_entry_that_the_pipeline_has_sent_since(tmp_path: Path) -> None:
     log, batch = FakeLog(), Batch()
     batch.add(["set", "key", "value"], 0)
     with running(tmp_path, log) as node:
@@ -48,14 +48,14 @@ def test_writes_do_not_join_an_entry_that_the_stage_has_sent_since(tmp_path: Pat
             service(node).call(Call(["incr", "n"], 0, Future()))
             shard.proposer.end_turn()
 
-        def write_around_the_stage() -> None:
+        def write_around_the_pipeline() -> None:
             write()
             write()
             assert len(added) == 1
             own = shard.applier.incarnation, shard.proposer.start
-            shard.stage.add(BatchToExecute(*own, 99, 1, 1, batch.take()))
-            shard.stage.run()
+            shard.machine_writes.batch_arrived(BatchToExecute(*own, 99, 1, 1, batch.take()))
+            shard.machine_writes.run()
             write()
             assert len(added) == 1
 
-        node.in_loop(write_around_the_stage)
+        node.in_loop(write_around_the_pipeline)

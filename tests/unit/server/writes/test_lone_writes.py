@@ -144,7 +144,7 @@ def test_a_write_times_out_although_no_sweep_was_scheduled(
     mailbox: FakeMailbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "ANSWER_SECONDS", 0.1)
-    eventually(lambda: not service(mailbox.node).shard.housekeeping.arm.is_due)
+    eventually(lambda: not service(mailbox.node).shard.housekeeping.sweep_soon.is_due)
     mailbox.node.log.commit = False
     with pytest.raises(Uncertain):
         mailbox.submit("append", "k", "1").get(60)

@@ -11,6 +11,7 @@ from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import read_group
+from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.writes import propose
 from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.loop import HandLoop
@@ -48,7 +49,9 @@ class Bench:
     def __init__(self) -> None:
         self.loop = HandLoop()
         self.pipe = Pipe()
-        self.proposer = Proposer(self.loop, [], lambda: None, lambda: None)
+        self.proposer = Proposer(
+            self.loop, [], lambda: None, lambda: None, BatchRouter({}, lambda *_: None)
+        )
         self.proposer.new_session(1, self.pipe)
         self.proposer.set_serving(True)
         self.loop.turn()
@@ -86,7 +89,7 @@ def test_a_batch_that_does_not_grow_waits_no_longer_than_a_few_turns() -> None:
     bench = Bench()
     bench.pipe.behind = True
     bench.write(2)
-    for _ in range(1 + propose.STILL_TURNS_MAX):
+    for _ in range(1 + propose.IDLE_TURNS_MAX):
         bench.loop.turn()
         assert bench.pipe.counts == []
     bench.loop.turn()
@@ -109,7 +112,7 @@ def test_the_next_batch_may_grow_again() -> None:
     bench.pipe.behind = True
     for expected in ([2], [2, 2]):
         bench.write(2)
-        for _ in range(2 + propose.STILL_TURNS_MAX):
+        for _ in range(2 + propose.IDLE_TURNS_MAX):
             bench.loop.turn()
         assert bench.pipe.counts == expected
 

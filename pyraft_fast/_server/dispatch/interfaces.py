@@ -1,0 +1,35 @@
+"""The objects that the dispatch table uses, and whose packages it may not import."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Mapping, Sized
+from typing import Protocol, TypeAlias
+
+from pyraft_fast._commands.words import Words
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast.future import Future
+
+KeysByDatabase: TypeAlias = Mapping[int, Iterable[Hashable]]
+
+
+class BlockedClients(Protocol):
+    """The clients that wait in a command such as BLPOP. `clients.waiters` implements it."""
+
+    @property
+    def waiters(self) -> Sized:
+        """The commands that are blocked now."""
+
+    def begin(self, command: BoundCommand, words: Words, target: int) -> Future:
+        """Try a command until it finds something or times out. The future gets its reply."""
+
+    def start_tracking(self) -> None:
+        """Begin to record which of the awaited keys are changed."""
+
+    def stop_tracking(self) -> KeysByDatabase:
+        """Stop recording, and return those keys."""
+
+    def touched(self, keys: KeysByDatabase) -> None:
+        """Wake the clients that wait for any of these keys."""
+
+    def all_touched(self) -> None:
+        """Wake all clients, because a snapshot has replaced the data."""
