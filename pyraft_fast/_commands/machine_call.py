@@ -1,11 +1,7 @@
 """A call to a machine from Python code: its words, who has made it, and in which trace.
 
 The same call may also come from a Redis client or out of the log, as a plain list with neither a
-source nor a trace. The gate, the queues and the machine run all three with the same code, so a
-`MachineCall` is a list too, and the functions here take any command.
-
-A slice, `list(call)` and `[*call]` give plain lists. Use `with_words` or `copy_command` for words
-that stand for the call. `tests/unit/calling/test_every_way.py` fails if a way loses the trace.
+source nor a trace. The functions here take either form.
 """
 
 from __future__ import annotations
@@ -26,7 +22,7 @@ class CallSource(Enum):
     PROGRAM = "program"
     # A client or another worker. If the call crashes this node, it may be sent to the next one.
     REMOTE = "remote"
-    # A batch on the stage, whose answers go into the log.
+    # A batch that the leader executes, whose answers go into the log.
     BATCH = "batch"
 
 
@@ -36,7 +32,17 @@ BATCH: Final = CallSource.BATCH
 
 
 class MachineCall(list):  # type: ignore[type-arg]  # Cython takes no subscript here
-    """The pinned name and the arguments, inside an `envelope` if the call may be repeated."""
+    """A call's name and arguments, inside RAFT.ONCE if it may be retried.
+
+    The name is pinned to the caller's version of the machine, as in `orders.add@2`.
+
+    This is a list because every other command is one. The gate, the queues, the log's encoder and
+    the machine take a command's words without asking where they came from. With a wrapper, each of
+    them would need a second case, on the path of every GET and SET.
+
+    The price is that a slice, `list(call)` and `[*call]` lose the two fields. Use `with_words` or
+    `copy_command` instead. `tests/unit/calling/test_every_way.py` fails if a trace gets lost.
+    """
 
     source: CallSource
     traceparent: str | None

@@ -1,4 +1,8 @@
-"""The limits that the command path checks, in an object so that tests can lower them."""
+"""The limits on batches and clients that are checked for every command.
+
+`_base.limits` explains the numbers. They are copied into one object, whose fields compiled code can
+read as C integers and tests can still lower.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,7 @@ from typing import Final
 from pyraft_fast._base import limits
 
 SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
+# Commands time out a little before the promised limit, since only the next check notices that.
 ANSWER_SECONDS: Final = limits.ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
 
 

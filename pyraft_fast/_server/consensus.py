@@ -1,4 +1,10 @@
-"""The interface between the serving loop and consensus. `child.ConsensusChild` implements it."""
+"""The interface between the serving process and its consensus process, which runs Raft.
+
+The server calls the methods of `Consensus`, and hears back through `ConsensusEvents`. Committed
+entries and confirmed reads arrive as *records* in the ring: after the event `records`, the server
+calls `take`, `release` and `sleep`. `link.child` implements this with a real process, and the test
+cluster does so in memory.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +29,7 @@ class ConsensusEvents:
     ended: Callable[[str], None]  # the process is gone; the text says how
     peer_message: Callable[[str, bytes], None]  # a note from another node
     snapshot: Callable[[], None]  # consensus needs a new snapshot
-    compute: Callable[[BatchToExecute], None]  # a batch for the stage
+    compute: Callable[[BatchToExecute], None]  # a batch for the leader's pipeline
 
 
 @dataclass(slots=True)
@@ -48,9 +54,11 @@ class ProposalSink(Protocol):
 
 
 class Shortcut(NamedTuple):
-    """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
+    """Lets a program's own thread propose a batch, without waking the serving thread.
 
-    Neither runs Python code, so no signal handler can interrupt the compiled `send_direct`.
+    `put` takes the arguments of `propose`, and writes them to shared memory. `wake` wakes
+    consensus. Neither runs Python code, so no signal handler can interrupt the compiled
+    `Proposer.send_direct`.
     """
 
     put: Callable[[int, int, int, bytes], int]
@@ -67,7 +75,7 @@ class Consensus(ProposalSink, Protocol):
         """Its process id."""
 
     def pass_on(self, *batches: BatchToExecute | ExecutedBatch) -> None:
-        """Send batches to the leader's stage, or from this node's stage to the log."""
+        """Send batches to the leader to be executed, or executed ones to the log."""
 
     def read(self, context: int, by_lease: bool) -> None:
         """Ask for a read index, by the leader's lease if it holds one; may be lost."""
@@ -92,7 +100,7 @@ class Consensus(ProposalSink, Protocol):
         """Fetch a snapshot that covers entry `index` from node `nid`; see `pipe.Fetch`."""
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Adjust the log's clock; see `clocks`."""
+        """Move the log's clock ahead, and say whether it may follow this host's wall clock."""
 
     def set_has_waiters(self, has_waiters: bool) -> None:
         """Ask for each commit without delay, while local clients wait for others' writes."""

@@ -8,7 +8,11 @@ from collections.abc import Callable
 
 
 class DeferredCall:
-    """A call runs `action` after `seconds`, or in the loop's next turn. Loop thread only."""
+    """Calling this object runs `action` after `seconds`, or else in the loop's next turn.
+
+    Further calls do nothing until the action has begun. So a hundred writes in one turn can each
+    ask for a timeout check, and share one timer. Loop thread only, except for `from_any_thread`.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, action: Callable[[], None], seconds: float = 0.0
@@ -31,7 +35,7 @@ class DeferredCall:
             self._handle = self._loop.call_soon(self._run)
 
     def from_any_thread(self) -> None:
-        """Like a call. The action begins after this, unless the loop is closed."""
+        """Ask for the action from any thread. It begins after this, unless the loop is closed."""
         if not self.is_due:
             with contextlib.suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self)

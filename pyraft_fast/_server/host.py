@@ -1,4 +1,8 @@
-"""The engine's interface to its node. Tests implement it with something smaller."""
+"""The node, as the server sees it.
+
+The public `RaftNode` is built on this package, which therefore cannot import it. `Host` lists the
+little that the server needs from it. Tests implement it with something smaller.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +19,7 @@ logger = get_logger(__name__)
 
 
 class Host(Protocol):
-    """The node as its engine sees it.
-
-    Callbacks are methods such as `on_leader`; each is optional.
-    """
+    """A node. It may also have callbacks such as `on_leader`, each of which is optional."""
 
     @property
     def nid(self) -> str:

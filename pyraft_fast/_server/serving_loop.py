@@ -1,8 +1,9 @@
-"""The event loop as the serving process uses it: every callback that it schedules is marked.
+"""Wraps the event loop, to tell the server's own callbacks from those of the program.
 
 A handler can reach the same loop through asyncio, and leave tasks and timers on it. Those run on
 every node at different times, so they must not change the data, and their exceptions are only
-logged. An exception in a marked callback halts the node (law 10).
+logged. An exception in one of our own callbacks may leave half an update behind, so it must halt
+the node. Everything that is scheduled through this wrapper is *marked* as ours.
 """
 
 from __future__ import annotations

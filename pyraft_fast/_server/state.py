@@ -1,4 +1,8 @@
-"""The condition of a shard, which all its parts share."""
+"""Whether a shard is starting, running or stopping.
+
+Any part of a shard may find a fatal error, and all others must then stop at once. So they share
+this one object, and look at it before they apply, answer or save anything.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ class ShardState:
         self.is_stopping = False
         self.has_failed = False  # the node is stopping with an error
         self.is_halted = False  # its data differ from the others', and it is going to stop
-        self.is_loading = False  # a snapshot
+        self.is_loading = False  # a snapshot is being loaded
         self.is_inside_entry = False  # it stands still with part of an entry applied
 
     def is_sound(self) -> bool:

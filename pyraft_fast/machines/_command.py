@@ -1,4 +1,16 @@
-"""Connects one command of a machine, in all of its versions, to the handler table."""
+"""Makes one method of a machine, in all of its versions, look like an ordinary command.
+
+The server knows only handlers: functions of a node and a list of words, with some properties. For a
+method such as `Orders.add`, this module builds that handler and its hooks:
+
+- `prepare` checks a new write's arguments on the caller's node, and fills in generated defaults.
+- `idle` tries a write there, in a *dry run*. One that changes nothing need not enter the log.
+- `waiting` blocks a caller whose method has called `self.wait()`.
+
+During an upgrade, the program has several versions of the class. Each is a *release*, and together
+they are the machine's *lineage*. Python callers *pin* a name to their version, as in
+`orders.add@2`.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +38,7 @@ from pyraft_fast.machines._versions.lineage import Lineage
 
 
 class MachineCommand:
-    """One command of a machine on one node, with a `CommandRun` for each version that has it.
-
-    The agreement chooses the version of a write. A read runs in the version of the state.
-    """
+    """One command of a machine on one node, with a `CommandRun` for each version that has it."""
 
     def __init__(self, name: str, lineage: Lineage, executor: MachineExecutor) -> None:
         self._name = name
@@ -50,11 +59,15 @@ class MachineCommand:
         )
 
     def spec(self) -> list[Any]:
-        """Announce a write to the executor, and return the entry for the handler table."""
+        """Register a write with the executor, and return the command's entry for the handler table.
+
+        That has pyraft's form: the handler, its flags, and the least and most arguments.
+        """
         name = self._name
         lineage = self._lineage
         methods = self._methods
         is_write = any(method.is_write for method in methods.values())
+
         if is_write:
             schema_checksum = 1 + checksum(
                 [[at, lineage.releases[at].types[name]] for at in methods]
@@ -63,6 +76,7 @@ class MachineCommand:
                 self._executor.add_write(spelling, self._switch.find, schema_checksum)
         if any(form.traits.has_secrets for method in methods.values() for form in method.forms):
             self._executor.secrets[name] = self._is_secret
+
         earlier = {version: self._handler(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
@@ -96,7 +110,11 @@ class MachineCommand:
             raise self._lineage.mismatch(self._name, self._newest_version, version)
 
     def _check_fields(self, version: int, words: Words) -> None:
-        """Raise TryAgain for a record's new field, which a converter that is due would not see."""
+        """Raise TryAgain if an argument has a field that is too new for the active `version`.
+
+        That matters only for records that a coming migration converts. Its converter reads them
+        with the old class, and would lose the field.
+        """
         later = (release for at, release in self._lineage.releases.items() if at > version)
         steps = [step for release in later for step in release.shape.steps.values()]
         converted = {cls for step in steps for cls in step.old.traits.all_classes}
@@ -134,7 +152,7 @@ class MachineCommand:
         return run
 
     def _reader(self, method: Method, parameter: Parameter) -> Callable[..., Any]:
-        """The parser of an argument while its command runs. A write's were checked before."""
+        """The parser of an argument. For a write it validates nothing, since `prepare` has."""
         if not method.is_write:
             return parameter.read if parameter.intake is None else parameter.intake.accept
         if not parameter.form.has_records:
@@ -142,7 +160,7 @@ class MachineCommand:
         return keeping_unknown(parameter.read, parameter.form, self._transaction.note_unknown)
 
     def _handler(self, version: int) -> Handler:
-        """A plain function, since the handler table reads a command's properties from it."""
+        """Build one version's handler. It is a plain function, so that it can carry properties."""
         method = self._methods[version]
         run = self.runs[version]
         methods = self._methods.values()
@@ -177,18 +195,22 @@ class MachineCommand:
     def _dry_run(self, node: Any, words: Words) -> Any:
         """Try a write on this node. Returns its answer, or NotImplemented if it needs the log.
 
-        Only writes that ask for it are tried. A try counts if it changes nothing and is repeated
-        otherwise, so a raffle with a chance of 1 in 50 would be won once in 2,500 calls.
+        Only writes that ask for it are tried, because a try skews chance. It counts if it changes
+        nothing, and is repeated on the leader otherwise. So a raffle with a chance of 1 in 50 would
+        have to be won twice, which happens once in 2,500 calls.
         """
         run = self._switch.find(words)
         method = self._methods[self._lineage.active]
         is_worth_trying = method.is_idle and self._name in self._executor.idle
         if not (method.waits or is_worth_trying):
             return NotImplemented
+
+        # The method must see its arguments as they would come out of the log.
         try:
             logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
         except CommandError:
             return NotImplemented
+
         answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
         if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
             self._executor.idle.discard(self._name)
@@ -228,7 +250,7 @@ class MachineCommand:
 
 
 def _missing_default_check(method: Method) -> MissingDefaultCheck | None:
-    """None if no argument of a command has a generated default."""
+    """Build the check for missing generated defaults, or return None if no argument has any."""
     forms = [parameter.form for parameter in method.parameters]
     more = method.more.form if method.more else None
     is_needed = any(form.has_generated for form in (*forms, more) if form)
@@ -243,10 +265,11 @@ def waiting(
     nothing: NothingYet,
     is_write: bool = False,
 ) -> Wait:
-    """Block the caller until an item that the command looked at changes.
+    """Build the `Wait` that blocks a caller until an item that its command looked at changes.
 
-    Identical writes, and writes in the same line, take turns. Each is tried on this node's data
-    before it goes into the log. A condition of `node.until` has no `executor`.
+    Writes take turns if they are identical, or have named the same `line` to wait in. Each is tried
+    on this node's data before it goes into the log. A condition of `node.until` has no `executor`.
+    Raises CommandError if the command may not wait.
     """
     transaction = run.transaction
     if transaction.looks is None:
@@ -254,11 +277,14 @@ def waiting(
             raise CommandError("a write cannot wait while a timer runs it: set another timer")
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
+
+    # With too many items, we wake on any change of their machines. A migration wakes us too.
     keys = set(transaction.looks)
     if len(keys) > thresholds.awaited_items_max:
         keys = {view.key for view in transaction.parts}
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)
+
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
         keys,

@@ -1,4 +1,17 @@
-"""Registers a node's machines, and adds their commands to its handler table."""
+"""Turns a program's machine classes into live objects and commands on one node.
+
+For `Node(machines=[Orders])`, `Machines.add` does three things:
+
+- It creates an instance of `Orders`, and one of each earlier version that the class names. Each is
+  a *release*, and together they are the machine's *lineage*. The one that matches the stored state
+  is active, or *in charge*.
+- It connects each instance to the node's data. The plain fields share the store "orders", and a
+  table gets its own, such as "orders.items". That name is the store's *title*. An instance sees a
+  store through a *view*, also called a part.
+- It adds a command such as `orders.add` to the handler table for each read and write.
+
+All machines of a node share one transaction, so a write that calls another machine is atomic.
+"""
 
 from __future__ import annotations
 
@@ -103,6 +116,7 @@ class Machines:
             self._add(kind)
 
     def _refuse_redefined(self, kind: type[Machine]) -> None:
+        """Raise ConfigError if this node has another class object of the same name and module."""
         for other in self._known:
             is_namesake = (other.__module__, other.__name__) == (kind.__module__, kind.__name__)
             if is_namesake and other.machine_name == kind.machine_name:
@@ -147,6 +161,9 @@ class Machines:
             if name in lineage.newest.methods:
                 self.methods[name] = command.newest
                 self.pinned_names[name] = command.newest.pinned
+
+            # With one table, a call's first argument is probably a key of it. The server uses this
+            # hint only to prefetch memory.
             if len(tables) == 1:
                 for spelling in command.usual_spellings():
                     self._node.store.databases.first_keys[spelling] = tables[0].data
@@ -162,6 +179,7 @@ class Machines:
                 f"{kind.__name__}.__init__ cannot use the state: give the fields their defaults in "
                 "the class, and do not make it a dataclass"
             ) from error
+
         title = kind.machine_name
         key = changed_key(kind)
         fields = StoredFields(
@@ -177,6 +195,8 @@ class Machines:
         for view in (fields, *tables.values()):
             view.key = key
             self._node.store.changes.on_expired[view.title] = view.expired
+
+        # From here on, tables go by their attribute names, which may differ from the stored ones.
         fields.attributes = shape.stated
         tables = {shape.attribute(name): table for name, table in tables.items()}
         for name, table in tables.items():
@@ -194,10 +214,11 @@ class Machines:
         return machine
 
     def _random(self) -> random.Random:
+        """The generator for the running command. A write that the leader executes has its own."""
         return self._node.random if self._transaction.captured is None else self._executor.random
 
     def _find_view(self, title: str) -> StoreView | None:
-        """The part through which the class in charge sees a store."""
+        """The view through which the active version sees a store, if this program has one."""
         owner = self._views.get(title)
         if owner is None:
             return None
@@ -239,7 +260,10 @@ class Machines:
         return machine  # type: ignore[return-value]
 
     def _other(self, caller: str, kind: type[Machine]) -> Machine:
-        """`Machine.other`: the class that is in charge of the other machine's state."""
+        """Implement `self.other(kind)` for the machine `caller`: return the other's active version.
+
+        Raises TryAgain if the versions of the two do not fit together at the moment.
+        """
         lineages = self.versions.lineages
         lineage = lineages.get(kind.machine_name)
         if lineage is None:
@@ -258,7 +282,10 @@ class Machines:
         return cast(Machine, other)
 
     def submit_pinned(self, submit: Callable[[list[Any]], Future], words: list[Any]) -> Future:
-        """Call `submit`, so that this program's call gets its own meaning or is refused."""
+        """Submit a call under a name with this program's version, such as `orders.add@2`.
+
+        It is then refused, and not misread, if the cluster runs a version that does not fit.
+        """
         words[0] = self.pinned_names[words[0]]
         return submit(words)
 

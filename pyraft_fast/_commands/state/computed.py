@@ -1,12 +1,18 @@
-"""Log entries that carry the results of machines' writes, which one node has computed.
+"""The format of log entries that carry the results of machines' writes, and the `Executor`.
 
-Such an entry is a batch as its node sent it, behind one more command: the `ResultHeader`. It
-names the state from which the results were computed, by the entry that led to it. If the machines
-are in another state when the entry is applied, all nodes skip the batch, and it is computed again.
-So it does not matter who computed an entry, or how often.
+One node runs a machine's write, and the others store its result; `_server.machine_writes` explains
+why that is safe. This module has the parts that both `_server` and `machines` need, since neither
+package imports the other.
+
+A *computed* entry is a batch as its node sent it, behind one more command:
+
+    [ResultHeader: id B, base A, results]  [orders.add pen 3]  [SET a 1]  [orders.add ink 1]
+
+It takes effect only if the machines' state has the id A, and then gives the state the id B.
+Otherwise all nodes skip it, and the batch is executed again.
 
 If a batch has nothing but calls, its entry is a *change set*, which further such batches of any
-node may share. The header then lists them, and they take effect together or not at all.
+node may share. Results that are too long for one entry go ahead in PART commands.
 """
 
 from __future__ import annotations
@@ -37,8 +43,8 @@ class ResultHeader(NamedTuple):
     id: bytes
     base: bytes = b""  # the id of the state that it was computed from
     term: int = 0  # a new term moves the deadlines in `Leases` tables
-    since_ms: int = 0  # the calls saw items as expired that had ended by then
-    until_ms: int = 0  # an item that they saw ends then, or a caller's time; 0 if neither does
+    since_ms: int = 0  # the entry must not be earlier, or it revives items seen as expired
+    until_ms: int = 0  # it must be earlier than this deadline of an item or a caller, unless 0
     changing: int = 0  # how many calls change something
     parts: int = 0  # earlier commands that hold the beginning of `results`
     results: bytes = b""  # msgpack: the result of each call, by its position in the entry
@@ -58,13 +64,13 @@ class ResultHeader(NamedTuple):
         return 0 < self.until_ms <= time_ms
 
     def encode(self) -> bytes:
-        """As the beginning of an entry's payload."""
+        """Encode the header as the first command of an entry's payload."""
         fields = self if self.batches else self[:-1]  # as release 0.6 reads it
         return system_command([COMPUTED, *fields])
 
 
 class Delegation(NamedTuple):
-    """A batch that the leader leaves to a node with newer code; see `pipe.BatchToExecute`."""
+    """A batch that the leader leaves to node `nid`, with the fields of `pipe.BatchToExecute`."""
 
     nid: str
     incarnation: int
@@ -92,7 +98,10 @@ def not_executed(words: Words) -> TryAgain:
 
 
 def outdate(store: Store) -> None:
-    """A machine has changed outside a computed entry, so results on their way are wrong now."""
+    """Give the machines' state a new id, so that all results in flight are skipped.
+
+    Call this whenever a machine changes in a way that those results could not foresee.
+    """
     if store.behaviour.computes_writes:
         store.databases.enter(STATE).data[ID] = b"@%d" % store.version
 
@@ -154,7 +163,11 @@ class CallGuard:
 
 
 class Executor:
-    """Runs a node's machines for the serving side. This base class has no machines."""
+    """The server's interface to a node's machines. This base class is for a node without any.
+
+    The leader calls `begin`, then `run` for each call, and then `end`; that stores nothing. When
+    the results are committed, every node calls `apply` or `store`, and then asks for the answers.
+    """
 
     def __init__(self) -> None:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.
@@ -188,7 +201,10 @@ class Executor:
         raise NotImplementedError
 
     def watch_unknown(self) -> None:
-        """Until `end`, the caller drops the result of any call that meets unknown fields."""
+        """Until `end`, look out for stored fields that only a newer program knows.
+
+        The caller must drop the result of a call that meets any.
+        """
 
     def has_met_unknown(self) -> bool:
         """Whether a call has fetched or replaced an item with such fields since `watch_unknown`."""
@@ -199,7 +215,11 @@ class Executor:
         raise NotImplementedError
 
     def end(self) -> tuple[bool, int]:
-        """Whether the calls dealt with deadlines, and when an item that they saw ends, or 0."""
+        """Finish the calls, and say for which times their results hold.
+
+        Returns whether they dealt with deadlines, and when the first item that they saw expires, or
+        0.
+        """
         return False, 0
 
     def apply(self, words: list[Any], result: LoggedResult) -> None:

@@ -1,7 +1,11 @@
 """The result of a machine's write, and its form in the log. No other module knows that form.
 
-A result is `[kind, answer, deltas]`. Each delta is `[title, items, deadlines, removed]` for one
-store. The answer is packed once, by the node that runs the call.
+The leader runs a write and makes a `Result`. Every node reads it from the log as a `LoggedResult`,
+and stores its changes. A machine keeps its fields in one store, and each table in another. A
+store's name, such as "orders.items", is its *title*.
+
+In the log, a result is `[kind, answer, deltas]`. Each *delta* is `[title, items, deadlines,
+removed]`, the changes to one store. The answer is packed once, by the node that runs the call.
 """
 
 from __future__ import annotations
@@ -35,7 +39,11 @@ UsedNumbers: TypeAlias = dict[int, list[Any]]
 
 
 class StoreChange:
-    """One call's changes to one store. `StoreView` explains the fields.
+    """One call's changes to the store `title`.
+
+    `items` has the new values by key, with None for a deleted item. `deadlines` has the new times
+    of expiry. A key in `removed` was deleted during the call, so if it was set again, it moves to
+    the end of its table.
 
     Two things keep a change short in the log: a long value may be a patch, and `is_cleared` stands
     for the removal of all earlier items.
@@ -51,7 +59,7 @@ class StoreChange:
 def store_change(
     title: str, items: dict[str, Stored], deadlines: dict[str, Any], removed: Collection[str]
 ) -> StoreChange:
-    """Make a change."""
+    """Make a change. In compiled code, a function is cheaper than a constructor."""
     change = StoreChange.__new__(StoreChange)
     change.title = title
     change.items = items
@@ -74,7 +82,10 @@ class Result:
 
 
 def make_delta(change: StoreChange, items: dict[str, Stored], removed: list[str] | None) -> Delta:
-    """A change for the log, with these items in place of its own. None removes all earlier ones."""
+    """Build the logged form of a change, with shortened `items` and `removed`.
+
+    If `removed` is None, the store is cleared first.
+    """
     return [change.title, items, change.deadlines, removed]
 
 
@@ -113,7 +124,11 @@ def is_small(answer: object) -> bool:
 
 
 def _pack_answer(answer: object) -> object:
-    """An answer in the log's types. It has more: tuples, any keys, and numbers of any size."""
+    """Pack an answer into bytes, unless it is small.
+
+    Answers need their own encoding, because the log's has no tuples, arbitrary keys or huge
+    numbers.
+    """
     if is_small(answer):
         return answer
     if type(answer) is PackedAnswer:
@@ -133,7 +148,11 @@ def _pack_any(value: object) -> bytes:
 
 
 def pack_results(results: dict[int, Result]) -> bytes:
-    """Encode the results of an entry that has other commands too, by their positions."""
+    """Encode the results of an entry that is no change set. They come by position, as they ran.
+
+    Each gets the number of earlier calls that have changed something. A node that has stored fewer
+    when it comes to a result knows that the result does not hold.
+    """
     pairs = {}
     changed_before = 0
     for position, result in results.items():
@@ -169,11 +188,11 @@ class LoggedResult:
         return unpack_plain(self.packed) if type(self.packed) is bytes else self.packed
 
     def packed_answer(self) -> PackedAnswer:
-        """The same for a caller that decodes it."""
+        """The answer still in bytes, for a caller that decodes it into its own types."""
         return PackedAnswer(self.packed if type(self.packed) is bytes else packb(self.packed))
 
     def logged_wait(self) -> LoggedWait:
-        """What a call waits for."""
+        """Decode the result of a call that has to wait."""
         return LoggedWait(*unpack_plain(self.packed))
 
 

@@ -1,4 +1,8 @@
-"""A command's entry in the dispatch table: its arity, its route and its handler."""
+"""A command as the dispatch table caches it: its wrapped handler, and how to route its calls.
+
+The server consults these facts for every call. So they are plain fields of one compiled object,
+which `DispatchTable` fills in from the command's spec.
+"""
 
 from __future__ import annotations
 
@@ -30,14 +34,14 @@ def fail(error: Exception, node: object, words: Words) -> None:
 
 
 class BoundCommand(Signature):
-    """A command as one node dispatches it: a spec, bound to a database by `DispatchTable`.
+    """A command that is bound to one node and one database.
 
-    At most one of `write`, `read` and `connection` is set. With none, the command runs locally.
-    `at_once` marks connection commands that need not wait for earlier ones. `target` names its
-    worker and its database (`_commands.targets`).
+    It takes from `least` to `most` words. `target` is the number of its handler table and database.
+    At most one of three flags is set, and with none it runs at once on this node:
 
-    For a write, `noop` gives the answer when nothing would change (see `reader`). `estimate_reply`
-    estimates the reply size of calls with at least `estimate_least` words.
+        write         it goes through the log
+        read          it runs when the data are current enough
+        connection    it acts on its connection; with `at_once`, without waiting for earlier ones
     """
 
     def __init__(
@@ -59,16 +63,27 @@ class BoundCommand(Signature):
         self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
         self.is_built_in = False  # set for the log: it runs none of the program's code
+
+        # A *no-op* is a write that would change nothing, such as SETNX of an existing key. This
+        # function returns its answer without the log, or NotImplemented. `reads.reader` keeps the
+        # score by which it guesses whether that is worth trying.
         self.noop: Callable[[Any, Any], Any] | None = None
         self.noop_if: Callable[[Any], bool] | None = None  # which calls may be no-ops, if not all
         self.noop_least = 0  # calls with fewer words never are
         self.noop_score = 0
         self.noop_rest = 0
+
+        # This estimates the size of the reply, for writes with at least `estimate_least` words.
         self.estimate_reply: Callable[[Any, Any], int] | None = None
         self.estimate_least = 0
-        self.digested: DigestedCommand | None = None  # the wrapper for entries that are digested
-        self.whole = self  # for a blocking command, the underlying command
+
+        # This wrapper hashes the command's changes, in the entries that nodes compare.
+        self.digested: DigestedCommand | None = None
+
+        # A blocking command such as BLPOP only parks its client. `whole` makes each attempt.
+        self.whole = self
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
+
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
         self.has_subcommands = False
         self.has_price = False
@@ -76,6 +91,7 @@ class BoundCommand(Signature):
         self.find_inner: Callable[[object], BoundCommand | None] | None = None
 
     def follow(self, spec: CommandSpec) -> None:
+        """Copy the properties of a spec."""
         Signature.follow(self, spec)
         self.has_subcommands = bool(spec.subcommands)
         self.has_price = spec.price is not None
@@ -121,9 +137,10 @@ class BoundCommand(Signature):
             return self.failure(error)
 
     def failure(self, error: BaseException) -> HandlerError:
-        """The error value for an exception of the handler.
+        """Count an exception of the handler, and return the error for its caller.
 
-        The first is logged in full. The program's own classes are answers, and not failures.
+        Only a command's first failure is logged. An exception of the program's own classes, such as
+        `OutOfStock`, is an intended answer, and is neither logged nor added to `failures`.
         """
         failures = self.failures
         if not is_own_exception(error):

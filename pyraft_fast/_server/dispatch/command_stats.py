@@ -39,6 +39,8 @@ class Times:
 
     def add(self, took_ns: int, weight: int) -> None:
         """Record a sample that stands for `weight` runs."""
+        # A bucket is chosen by the highest three bits of the duration, and by their place. So 64 to
+        # 79 ns share a bucket, and the next ones begin at 80, 96, 112, 128 and 160.
         power = 0
         while took_ns >> power >= 8:
             power += 1
@@ -151,6 +153,7 @@ class Stopwatch:
         took = now - self.since
         self.since = now
         is_long = took > TICK_NS
+
         if began:
             took = monotonic_ns() - began
             is_one_of_many = stats.times.count >= ALL_TIMED
@@ -160,5 +163,6 @@ class Stopwatch:
             stats.times.add(took, ONE_IN if is_sample else 1)
         elif is_long:
             stats.times.add(took, 1)
+
         if took >= self.slow_ns and self.on_slow is not None:
             self.on_slow(took, words, requester)

@@ -1,6 +1,9 @@
-"""RAFT.ONCE as clients call it: the write that it wraps decides how it is treated.
+"""Builds the dispatch table's entry for `RAFT.ONCE session number deadline command ...`.
 
-The gate admits that write as if it came alone. If the write may wait, so does RAFT.ONCE.
+RAFT.ONCE makes a write safe to retry (`_commands.data.once`). Other commands have fixed properties,
+but this one must borrow them, call by call, from the write inside it: its permissions, the size of
+its reply, and whether it blocks. `RAFT.ONCE ... BLPOP q 0` waits, and `RAFT.ONCE ... INCR n` does
+not.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
     target = whole.target
 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
+        """Return the inner command, or None if unknown, and its words. Raises for a non-write."""
         command = dispatch_table.find_at(target, inner_name(words))
         if (
             command is not None
@@ -76,15 +80,20 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
     def add_hash(words: list[Any]) -> None:
         store.databases.once.add_hash(words)
 
+    # `whole` runs the calls that cannot block.
     whole.estimate_reply = estimate_reply
     whole.estimate_least = whole.least
     whole.unwrap = unwrap
     whole.find_inner = partial(dispatch_table.find_at, target)
     whole.prepare = add_hash
     whole.runs_program = True  # most of the writes that it carries do
+
+    # `waiting` runs each attempt of a call that can.
     waiting = _like(whole, whole.function)
     waiting.write = True
     waiting.noop = noop_reply
+
+    # Clients find `command`, which chooses between those two.
     command = _like(whole, begin)
     command.whole = whole
     command.waits_if = may_wait
@@ -92,6 +101,7 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
 
 
 def _like(command: BoundCommand, function: Callable[..., object]) -> BoundCommand:
+    """A command with the same name, target and statistics that runs `function`."""
     other = BoundCommand(command.name, function, command.least, command.most, command.failures)
     other.target = command.target
     other.stats = command.stats

@@ -1,9 +1,17 @@
-"""The order of one sender's commands, from their admission to their answers.
+"""Keeps one sender's commands in order, from their admission to their replies.
 
-Batches and reads report to the requester through its methods. Nothing else changes its fields.
-Example: a client sends `SET a 1`, `GET a` and, a turn later, `GET b`. The SET is in a batch
-(`wrote`) and the first GET piggybacks on it (`piggybacked`). The second is queued (`queue_read`),
-and may run only when both are answered (`may_read`).
+Suppose a client sends `SET a 1` and `GET a`, and a moment later `GET b`:
+
+    SET a 1   joins the open batch of writes                    `wrote`
+    GET a     piggybacks: it runs when that batch is applied    `piggybacked`
+    GET b     is queued for a round, as the batch has left      `queue_read`
+
+The round may be confirmed first, but `GET b` runs only when the other two are answered
+(`may_read`). So each reply belongs to the oldest unanswered command, and counters are enough to
+keep the order. Only this class changes them.
+
+`add_reply` merely stores a reply, since it is called in the middle of a log entry. `wake` puts the
+requester on a list, and at the end of the turn `flush_replies` sends all of its replies together.
 """
 
 from __future__ import annotations
@@ -31,10 +39,10 @@ class Requester:
         self.waiting = 0  # commands without an answer
         self.reads: Reads = NO_READS  # the newest of them, which wait for a round
         self.queued_count = 0  # the commands that `reads` stand for
-        self.noop_writes = 0  # among `reads`
+        self.noop_writes = 0  # the writes among `reads`, which are expected to change nothing
         self.batch_serial = -1  # of the batch that has its newest write
         self.piggybacks = 0  # its reads in that batch
-        self.needs_flush = False  # it is due to be settled
+        self.needs_flush = False  # it is in the list of senders to flush
         self.counts_from = EVER  # until this loop time it waited for its client, not the cluster
         self.read_mode: Any = None  # its read level
         self.out = bytearray()
@@ -52,16 +60,16 @@ class Requester:
         self.waiting += count
 
     def piggybacked(self, command: BoundCommand) -> None:
-        """A read went into the same batch."""
+        """Record that a read has joined the batch of this requester's newest write."""
         self.piggybacks += command.read_count
         self.waiting += 1
 
     def count_piggybacks(self, count: int) -> None:
-        """Its newest write is a transaction that includes `count` reads."""
+        """Count the reads inside a transaction, which have no replies of their own."""
         self.piggybacks += count
 
     def queue_read(self, group: Any, command: BoundCommand, words: Words) -> None:
-        """A read, or a write that is likely to change nothing, waits for the round of `group`."""
+        """Queue a read, or a write that is likely to change nothing, for the round of `group`."""
         if self.reads is NO_READS:
             self.reads = Queue()
         self.reads.append((group, command, words))
@@ -74,7 +82,7 @@ class Requester:
         return self.waiting == self.reads.size
 
     def pop_read(self, command: BoundCommand) -> None:
-        """The oldest queued read runs now, and `add_reply` follows."""
+        """Remove the oldest queued read. The caller runs it, and then calls `add_reply`."""
         self.reads.popleft()
         self.queued_count -= command.read_count
         self.noop_writes -= command.write
@@ -115,21 +123,21 @@ class Requester:
         return self
 
     def deliver(self, value: object, source: object) -> None:
-        """Keep an answer. Handlers may be running."""
+        """Store a reply. This must not start any command, because handlers may be running."""
 
     def proceed(self) -> None:
-        """Do the work of `flush_replies`."""
+        """Send the stored replies, and start the commands that were waiting for them."""
 
     def drop_replies(self, error: RaftException) -> None:
-        """Drop the answers: they must not leave this node."""
+        """Discard the stored replies, which must not leave, as when this node's data are wrong."""
 
     def crowded(self) -> bool:
-        """Pass the answers on; returns whether no more may be produced for now."""
+        """Send the replies early, since they are large. Returns whether further reads must wait."""
         return False
 
 
 def flush_all(senders_to_flush: list[Requester]) -> None:
-    """Settle the requesters that were woken, and those that they wake in turn."""
+    """Flush the requesters that were woken, and those that they wake in turn."""
     while senders_to_flush:
         woken = senders_to_flush[:]
         senders_to_flush.clear()

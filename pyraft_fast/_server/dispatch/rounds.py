@@ -1,4 +1,12 @@
-"""Groups of reads that share a round of heartbeats, and the levels that can do without one."""
+"""Groups the reads that can share one round.
+
+A linearizable read must see every write that was acknowledged before it arrived. So the node asks
+the leader for its commit index, which the leader confirms with a round of heartbeats (Raft's
+ReadIndex). One round serves all reads that arrived before it was requested, and no later ones.
+
+`Rounds` collects those reads in a `ReadGroup`. A `ReadMode` decides whether a read needs a round at
+all. `reads.queue` requests the rounds, and confirms the groups.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +22,8 @@ from pyraft_fast.read_level import ReadLevel
 class ReadGroup:
     """Reads that share a round. Once it is `confirmed` they run, or fail with `error`.
 
-    `asked_ns` is the steady clock before the request, and `clock_ms` the cluster time in the reply.
+    The reads themselves are queued in their `requesters`. `context` is the number of the request,
+    `asked_ns` the local time before it was sent, and `clock_ms` the cluster's time in the reply.
     """
 
     level: str
@@ -96,8 +105,8 @@ class Rounds:
 class ReadMode:
     """How this node serves the read level that the user `wanted`.
 
-    While `is_current()` is true, reads need no round and join the group `at_once`. It is None if
-    that cannot happen.
+    While `is_current()` is true, as under a lease, reads join the group `at_once`, which is always
+    confirmed. If `is_current` is None, every read needs a round.
     """
 
     def __init__(

@@ -1,7 +1,16 @@
-"""Binds specs to this node, and caches the bound commands, so that dispatch takes one lookup.
+"""Turns a command's name into a `BoundCommand`, and caches it, so that dispatch takes one lookup.
 
-They are cached under the name as typed, which saves a `lower()` per command. The caches are cleared
-when a table changes, or when too many spellings appear.
+A name is looked up for two purposes:
+
+- For a new call (`find`, `find_at`). The result says how to check and route the call. It may be a
+  refusal, for example while some nodes lack the command.
+- For a command in the log (`find_logged`). The result must do the same on every node. So it is the
+  version that the cluster had agreed on at that point of the log, even if we have a newer one.
+
+Either way the handler gets only the wrappers that it needs now: for its database, for hash slots in
+a sharded cluster, for keyspace events, and for the checks on a program's code. When any of that
+changes, all caches are cleared. They are keyed by the name as typed, which saves a `lower()` per
+command.
 """
 
 from __future__ import annotations
@@ -66,11 +75,13 @@ NameT = TypeVar("NameT")
 class DispatchTable:
     """Cached commands by target and name.
 
-    `known` serves clients, and prefers connection commands. `logged` serves the log at target 0,
-    where a name must mean the same on every node (see `versions`).
+    A *worker* is a table of handlers, and a *target* is a number that names a worker and a
+    database. Target 0 is the main worker in database 0. Its caches are `known` for connections,
+    `for_calls` for other callers, and `logged` for the log.
 
-    A target names a worker and a database. Built-in commands are bound once for each database.
-    So are handlers with `@callers_database`; a program's other commands use target 0.
+    Built-in commands are bound once for each database, and so are handlers with
+    `@callers_database`. A program's other commands use target 0. In the log, `answer_machine_write`
+    stands in for every write of a machine, since its entry already has the result.
     """
 
     def __init__(
@@ -86,10 +97,12 @@ class DispatchTable:
         self.executor = versions.executor
         self._answer_machine_write = answer_machine_write
         self.wrap_read: Callable[[Handler], Handler] = lambda run: run  # for a test cluster
+
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
         self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its commands
         self.unknown = CommandStats()  # counts unknown commands
+
         self._connection = {
             name: self._new_command(spec, spec.function)
             for name, spec in connection_commands.items()
@@ -97,6 +110,7 @@ class DispatchTable:
         for command in self._connection.values():
             command.connection = True
             command.at_once = command.spec.at_once
+
         self.known: dict[str, BoundCommand] = {}
         self.logged: dict[str, BoundCommand] = {}
         # Wrappers of `logged` for entries that are digested.
@@ -106,6 +120,7 @@ class DispatchTable:
         self._calls_by_target: dict[int, dict[str, BoundCommand]] = {0: self.for_calls}
         self._known_by_database: dict[int, dict[str, BoundCommand]] = {}
         self._logged_by_target: dict[tuple[int, str], BoundCommand] = {}
+
         self._watched: dict[int, Worker] = {}
         self.version = 0  # grows with every change of a table
         self.value_filter = ValueFilter(self._values_of, SYSTEM_TARGET, EXEC)
@@ -148,6 +163,7 @@ class DispatchTable:
         return sorted(filter(self._is_replaced, names))
 
     def _values_of(self, name: str) -> object:
+        """Say which arguments of a built-in command are values, which need not be decoded."""
         spec = self._spec(0, name)
         return spec.values if spec is not None and spec.is_built_in else None
 
@@ -164,18 +180,22 @@ class DispatchTable:
         return command or self._resolve(target, name)
 
     def _resolve(self, target: int, name: str) -> BoundCommand | None:
+        """Build and cache the command for new calls. Refusals are not cached."""
         version = self.version
         worker = worker_of(target)
         spec = self._spec(worker, name)
         if spec is None:
             error = self._versions.elsewhere(worker, name)
             return None if error is None else self._refusing(name, error)
-        # With groups, the router's version replaces the built-in function, wrapped or not.
+
+        # In a sharded cluster, the router has its own version of some built-in commands.
         if spec.name in self.router.commands and (
             spec.source is Source.BUILT_IN or spec.is_wrapper
         ):
             function = self.router.commands[spec.name]
             spec = replace(spec, function=function, kind=LOCAL, source=Source.BUILT_IN)
+
+        # All nodes must be able to run a write, so the cluster may still use an earlier version.
         if spec.logged:
             chosen = self._versions.dispatch(worker, spec.name, spec.function)
             if isinstance(chosen, RaftException):
@@ -184,19 +204,23 @@ class DispatchTable:
                 spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
         spec = as_bound_at(spec, self._host.store.level)
         spec = confined_for_calls(self.router, spec, worker)
+
         if (refusal := self._group_refusal(spec)) is not None:
             return self._refusing(spec.name, refusal)
         if target == NOWHERE and (spec.follows_select or not spec.local):
             return self._refusing(name, nowhere())
+
+        # The client has selected another database, but this handler will work in database 0.
         is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
         if is_unstated and not spec.is_wrapper and target != NOWHERE and database_of(target):
             self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, database_of(target))
+
         command = self._for_calls(spec, target if spec.follows_select else worker)
         self._cache(self._calls_by_target.setdefault(target, {}), name, command, version)
         return command
 
     def _group_refusal(self, spec: CommandSpec) -> RaftException | None:
-        """Why the log of a group would not run a program's write."""
+        """The error for a program's write that a sharded cluster cannot run, or None if it can."""
         if self.router.state is None or not (spec.logged and is_data_handler(spec)):
             return None
         if spec.keys == NO_KEYS:
@@ -213,6 +237,7 @@ class DispatchTable:
             run = self._bind(spec, target, run, writes=False)
         else:
             run = self._in_database(target, self._reading(spec, run, target))
+
         command = self._new_command(spec, _with_text(spec, run))
         command.target = target
         command.route = self.router.route_of(spec)
@@ -260,6 +285,7 @@ class DispatchTable:
             return None
         if target and (known := self._logged_by_target.get((target, name))) is not None:
             return known
+
         version = self.version
         spec = self._logged_spec(worker_of(target), name)
         if spec is None:
@@ -270,12 +296,14 @@ class DispatchTable:
         ):
             return self._refusing(name, refusal)
         spec = confined_for_log(self.router, spec, worker_of(target))
-        # Digests include the name that is shown.
+
+        # This name goes into the digests that nodes compare, so it must be the same on all of them.
         shown = name_in(name.lower(), database_of(target)) if database_of(target) else spec.name
         has_database = (
             spec.source is Source.BUILT_IN or spec.in_callers_database or spec.follows_select
         )
-        # Its EXEC has commands, which are observed.
+
+        # A system command gets no observers. If it is an EXEC, the commands inside it have theirs.
         if target == SYSTEM_TARGET or (database_of(target) and not has_database):
             run = self._checked(shown, spec, spec.function)
             if is_data_handler(spec) and self._host.store.level >= GROUPED_HANDLERS:
@@ -285,6 +313,7 @@ class DispatchTable:
             run = self._bind(
                 spec, target, self._host.store.changes.observed(spec, run), writes=True
             )
+
         command = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
         command.spec = spec
         command.write = True
@@ -458,9 +487,11 @@ class DispatchTable:
 
 
 def _with_text(spec: CommandSpec, run: Handler) -> Handler:
-    """Keep raw words from a handler that replaces a built-in command.
+    """Decode all arguments for a program's handler that replaces a built-in command.
 
-    The filter goes by the table as a command is parsed, and the log by the agreement as it runs.
+    Long binary values of a command such as SET are left as bytes, which a program must never get.
+    The parser decides that by the current table. But the log may run another version of the
+    command.
     """
     if spec.is_built_in or SPECS.get(spec.name, UNDESCRIBED).values is None:
         return run
@@ -468,7 +499,7 @@ def _with_text(spec: CommandSpec, run: Handler) -> Handler:
 
 
 def _on_copy(check: Handler, node: Any, words: Words) -> object:
-    """The words may yet go to the log, so a program's check must not pop from them."""
+    """Call a program's no-op check on a copy of the words, since they may yet go into the log."""
     return check(node, [*words])
 
 

@@ -133,7 +133,8 @@ class ResultApplier:
             return False
 
         # Expiry does not change the id either. At the entry's time, the items that the calls saw as
-        # expired must have expired, the others must still be there, and no caller's deadline past.
+        # expired must have expired, and the others must still be there. No caller's RAFT.ONCE
+        # deadline may have passed.
         return header.since_ms <= head.time_ms and not 0 < header.until_ms <= head.time_ms
 
     def entry_skipped(self, head: Header, header: ResultHeader | None, verdict: int) -> None:

@@ -1,9 +1,11 @@
-"""Applies an entry that consists of calls to machines, without looking at the calls.
+"""Applies a *change set*, an entry that has nothing but calls to machines, from its results alone.
 
-Its results hold all that a node needs: each call's changes and answer, and the RAFT.ONCE number
-that it uses up. The changes stay in the order of their calls, since the change feed reports each,
-and a read between two calls of a pipeline must not see the second. Only a caller's own node decodes
-the commands, and even that leaves their lists and records packed.
+The results hold all that a node needs: each call's changes and answer, and the RAFT.ONCE number
+that it uses up. So only a caller's own node decodes the commands, and even that leaves their lists
+and records packed. Batches of several nodes may share the entry, and count together or not at all.
+
+The changes are not merged, but stored call by call. The machine's change feed reports each of them,
+and a read that a client has sent between two calls must not see the second.
 """
 
 from __future__ import annotations
@@ -31,7 +33,11 @@ class ChangeSet:
         self._once = once
 
     def has_new_numbers(self, time_ms: int) -> bool:
-        """False if a session has moved on, through a write that did not pass the stage."""
+        """Whether all RAFT.ONCE numbers of the entry are still unused. If not, it must be skipped.
+
+        The leader has checked them. But a client may have given up on its call 7 since, and sent a
+        plain SET as number 8, which goes straight to the log. Call 7 must not happen after that.
+        """
         for write in self._writes.values():
             if write.number <= self._once.newest(write.session, time_ms):
                 return False
@@ -72,7 +78,10 @@ class ChangeSet:
         return value, error
 
     def _earlier_answer(self, words: list[Any]) -> object:
-        """The reply to a call that the stage has not run. Raises unless the call is a repeat."""
+        """Return the stored answer for a call without a result, if it is a retry.
+
+        Otherwise this raises the reason why RAFT.ONCE refuses the call, or else TryAgain.
+        """
         if not is_wrapped(words):
             raise not_executed(words)
         answer = self._once.admit(self._once.parse(words), words)

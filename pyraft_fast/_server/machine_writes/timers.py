@@ -1,9 +1,16 @@
-"""Calls the timers of machines when they are due; see `machines._classes.timers`.
+"""Makes the calls that machines have scheduled, when they are due.
 
-The leader does that. Another node steps in if the same timer stays overdue, as it does when the
-leader's program is too old to have it. It does not while the leader is busy, since its own plain
-writes would queue behind that call. Nothing here is needed for safety: a call for a timer that has
-run already changes nothing.
+A timer is an item in a machine's replicated state (`machines._classes.timers`). It is run by an
+ordinary call to a hidden write, with the words `write key due_ms [error [command]]`. That write
+changes nothing unless the key still has a timer for `due_ms`. So it does no harm if two nodes call
+the same timer, and a timer whose call is lost stays due.
+
+The leader works in *rounds*: it calls the timers that are due, and looks again when all of those
+are answered. If a timer's method raises, a second call with the `error` records that.
+
+A follower steps in if the same timer stays overdue, as it does when the leader's program is too old
+to have it. It does not while the leader is busy, since its own plain writes would queue behind that
+call.
 """
 
 from __future__ import annotations
@@ -27,7 +34,11 @@ ERROR_LENGTH_MAX: Final = 500
 
 
 class TimerDriver:
-    """`submit` runs a command, and `log_time_ms` is the log's clock. Loop thread only."""
+    """Watches the timers of all machines. Loop thread only.
+
+    `submit` sends a command as a client would. `log_time_ms` reads the clock that stamps log
+    entries. `on_round` is called before each of the leader's rounds.
+    """
 
     def __init__(
         self,
@@ -46,9 +57,9 @@ class TimerDriver:
         self._on_round = on_round
         self._leads = False
         self._timer: asyncio.TimerHandle | None = None
-        self._is_soon = False  # it runs in the next turn
+        self._is_soon = False  # a round begins in the next turn
         self._unanswered = 0
-        self._needs_pause = False  # a call of the current batch had no effect
+        self._needs_pause = False  # a call of the current round had no effect
         self._overdue: set[tuple[Any, ...]] = set()  # as a follower saw it a second ago
         self._warned: set[str] = set()
         self._warn_at = 0.0
@@ -70,6 +81,7 @@ class TimerDriver:
             for name in orphans.keys() - self._warned:
                 self._host.log_warn(orphans[name])
             self._warned = {*orphans}
+
         if self._leads:
             self._changed()  # the data may have been replaced, or their index completed
         elif may_step_in and not self._unanswered:
@@ -83,13 +95,14 @@ class TimerDriver:
             self._schedule_round(0)
 
     def _schedule_round(self, seconds: float | None) -> None:
+        """Plan the next round, in place of any that is planned. None plans no round."""
         if self._timer is not None:
             self._timer.cancel()
         self._is_soon = seconds == 0
         self._timer = None if seconds is None else self._loop.call_later(seconds, self._begin_round)
 
     def _find_due(self, late_ms: int) -> tuple[list[list[object]], float | None]:
-        """The calls that are this much overdue, and the seconds until the next one is."""
+        """Return the calls that are overdue by `late_ms`, and the seconds until the next one is."""
         now_ms = self._log_time_ms() + self._host.store.shift_ms - late_ms
         with self._host.data_lock:
             calls = self._machines.earliest_timers(now_ms, BATCH_TIMERS_MAX)
@@ -114,6 +127,7 @@ class TimerDriver:
             self._submit([*words], answer)
 
     def _answered(self, words: Words, answer: Future) -> None:
+        """Take a call's answer, which is 1 if it had an effect. The last one ends the round."""
         error = answer.value
         is_attempt = not any(words[3:4])
         if isinstance(error, Exception) and not isinstance(error, Unavailable) and is_attempt:
@@ -126,6 +140,7 @@ class TimerDriver:
                 self._host.log_warn(f"{words[0]}[{words[1]!r:.100}] failed, and is kept: {text}")
         elif answer.value != 1:
             self._needs_pause = True
+
         self._unanswered -= 1
         if not self._unanswered:
             pause = RETRY_SECONDS if self._needs_pause else 0.0

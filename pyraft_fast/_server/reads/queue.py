@@ -1,17 +1,20 @@
 """Holds reads until this node's data are as current as their level requires.
 
-The reads of one turn and level form a group, which costs one READ round. The round returns a read
-index and the cluster's clock. The group is confirmed once that index is applied.
+The reads of one turn of the event loop and one level form a group, which costs one round. The round
+returns a *read index* and the cluster's clock. A group goes through these states:
+
+    open ─► (held, without a leader) ─► asked ─► (behind, until its index is applied) ─► confirmed
 
 Four kinds of reads need no round:
+
 - Local reads.
-- Lease reads on a node that has applied everything its lease or loan covers. The first such read
-  asks consensus, which then publishes the lease in shared memory.
+- Lease reads on a node that has applied everything that its lease covers. A follower can borrow the
+  leader's lease. The first such read asks consensus, which then publishes it in shared memory.
 - Linearizable reads on a sole voter, in the same way.
 - Reads with a maximum age, if the newest confirmed round was requested within that age.
 
-Age is measured after the read has arrived, by a monotonic clock that counts suspension. So a
-process that was paused errs on the safe side.
+Age is measured after the read has arrived, by the *steady* clock, which is monotonic and keeps
+running while the host is suspended. So a process that was paused errs on the safe side.
 """
 
 from __future__ import annotations
@@ -85,18 +88,22 @@ class ReadQueue:
         self._contexts = 0
         self.lock = threading.RLock()
         self.round_times = Times()
+
         self.serving = False
         self.clock_ms = 0  # the newest cluster time that matches the applied data
         self.steady_ns = system.steady_ns
         self.fresh_ns = NEVER_NS  # when the newest confirmed round was asked for
+
         self.linearizable = Rounds(LINEARIZABLE, self._begin)
         self.lease = Rounds(LEASE, self._begin)
-        # They also count the reads of each level whose round came back.
+
+        # Reads without a round join these groups, which also count all reads of their level.
         self._at_once = {level: read_group(level, True) for level in LEVELS}
         self.strict = self._make_level(ReadLevel(LINEARIZABLE), None)
         self.leased = self._make_level(ReadLevel(LEASE), self.is_leased)
         self.local = self._make_level(ReadLevel(LOCAL), lambda: True)
         self.default = self.level(parse_level(default))
+
         self._held: list[ReadGroup] = []  # waiting for a leader
         self._asked: dict[int, ReadGroup] = {}
         self.behind: list[tuple[int, int, ReadGroup]] = []  # (read index, context, group)
@@ -113,7 +120,7 @@ class ReadQueue:
         return ReadMode(wanted, is_current, self._at_once[wanted.name], rounds)
 
     def set_voters(self, count: int) -> None:
-        """With several voters, linearizable reads can skip the check of the lease."""
+        """Let linearizable reads try to do without a round, if the cluster has only one voter."""
         self.strict.is_current = self.is_sole_voter if count == 1 else None
 
     @property
@@ -169,7 +176,10 @@ class ReadQueue:
             self._loop.call_soon(self.end_turn)
 
     def take_turn(self) -> bool:
-        """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        """Let the caller run `end_turn` itself, which saves a callback on the loop.
+
+        After True, the caller must do so. False means that `end_turn` is scheduled already.
+        """
         is_free = not self._turn_scheduled
         self._turn_scheduled = True
         return is_free
@@ -250,7 +260,10 @@ class ReadQueue:
             self._fulfil(heapq.heappop(behind)[2])
 
     def _fulfil(self, group: ReadGroup) -> None:
-        """Confirm a group. Its clock is valid only now that its index is applied."""
+        """Confirm a group whose read index is applied.
+
+        Only now may its time hide expired keys. An entry before that index may have extended one.
+        """
         self._advance_clock(group.clock_ms)
         self.fresh_ns = max(self.fresh_ns, group.asked_ns)
         counted = self.leased if group.level is LEASE else self.strict
@@ -258,7 +271,7 @@ class ReadQueue:
         group.confirm(self._senders_to_flush)
 
     def restart_timeouts(self) -> None:
-        """This node is at work on what comes before the waiting reads."""
+        """Give the waiting reads their full time again, because this node is catching up."""
         deadline = self._time() + ANSWER_SECONDS
         behind = [item[2] for item in self.behind]
         for group in (*self._asked.values(), *behind, self.linearizable.open, self.lease.open):
@@ -266,11 +279,13 @@ class ReadQueue:
 
     def sweep(self, now: float, grace_seconds: float = 0.0) -> None:
         """Fail overdue reads. Unlike writes, they cannot take effect later."""
-        # While there is a leader an open group is asked for at the end of the turn.
+        # Without a leader, nothing closes the open groups. We do that every 50 ms, or a new read
+        # would share the deadline of one that has waited for seconds.
         late = now if self.serving else now + ANSWER_SECONDS - GATHER_SECONDS
         for level in (self.linearizable, self.lease):
             if level.open.requesters and level.open.deadline <= late:
                 self._held.append(level.take())  # later reads get a deadline of their own
+
         now = timeout_clock(now - grace_seconds, self.serving)
         groups = [group for group in self._asked.values() if group.deadline <= now]
         for group in groups:
@@ -282,6 +297,7 @@ class ReadQueue:
             self.behind = [item for item in self.behind if item[2].deadline > now]
             heapq.heapify(self.behind)
             groups += [item[2] for item in overdue]
+
         error = ClusterDown("no majority confirmed a read index in time; it was not executed")
         for group in groups:
             self._refuse(group, error)

@@ -1,11 +1,15 @@
-"""Runs reads, and writes that change nothing, in order with the other commands of their requester.
+"""Runs reads, and writes that change nothing, in order with their requester's other commands.
 
-A no-op, a write that would change nothing, can skip the log. It waits for a linearizable round
-like a read, and then the command's `noop` function computes its answer. If that returns
-NotImplemented, the write goes through the log after all, along with the commands behind it.
+A read that follows a write in the open batch *piggybacks* on that batch, and the applier runs it.
+Any other read is queued in its requester, with the group whose round it waits for.
 
-A wrong guess costs an extra round, so each command keeps a score. We sample its writes until many
-in a row were no-ops, and then treat all as no-ops. Each wrong guess cancels several right ones.
+A *no-op* is a write that would change nothing, such as SETNX on a lock that is taken. It can skip
+the log. It waits for a linearizable round like a read, and then the command's `noop` function
+computes its answer. If that returns NotImplemented, the write goes through the log after all, along
+with the commands behind it.
+
+A wrong guess costs an extra round, so each command keeps a score. We sample its writes until 16 in
+a row were no-ops, and then treat all as no-ops. Each wrong guess cancels 16 right ones.
 """
 
 from __future__ import annotations
@@ -81,7 +85,7 @@ class Reader:
         return TimedRead(self, now_ms)
 
     def _enter_time(self, now_ms: int) -> int:
-        """Returns the time to go back to."""
+        """Lock the data and set their clock. Returns the time to give to `_leave_time`."""
         self._lock_data()
         before_ms = self.host.store.now_ms
         self._begin_read(now_ms)
@@ -94,7 +98,10 @@ class Reader:
         self._unlock_data()
 
     def catch_up(self) -> Future:
-        """Done when this node has every write that was acknowledged before, or with an error."""
+        """Return a future that gets True once this node has all writes acknowledged so far.
+
+        If that cannot be confirmed, its value is the error.
+        """
         if self.gate.closed is None:
             return Barrier(self.read_queue.linearizable).future
         refused = Future()
@@ -108,7 +115,7 @@ class Reader:
             rounds.open.deadline = min(rounds.open.deadline, deadline)
 
     def begin_load(self, now: float) -> None:
-        """The data are incomplete from now on."""
+        """Postpone reads for a short while, because a snapshot is replacing the data."""
         self.gate.loading = True
         self._patient_until = now + PATIENCE_SECONDS
 
@@ -161,6 +168,7 @@ class Reader:
         group = reads.at(0)[0]
         if not group.confirmed or not requester.may_read():
             return
+
         host = self.host
         stopwatch = self.stopwatch
         warm = 0  # upcoming reads whose keys are prefetched
@@ -176,9 +184,11 @@ class Reader:
                 if group.error is None and self.gate.loading:
                     self.postponed.append(requester)
                     break
+
                 if warm == 0:
                     warm = self._prefetch(command, reads)
                 warm -= 1
+
                 if not command.write:
                     requester.pop_read(command)
                     if group.error is None:
@@ -190,10 +200,13 @@ class Reader:
                         command.stats.fail(value)
                     requester.add_reply(value, command)
                 elif not self._answer_noop(requester, group, command, words):
+                    # The write went into a batch after all, which has rebuilt the queue.
                     reads = requester.reads
                     warm = 0
                     if not requester.may_read():
                         break
+
+                # Stop if the client does not take its replies as fast as we make them.
                 if len(requester.out) > bounds.output_bytes_pause and requester.crowded():
                     break
         finally:
@@ -217,6 +230,7 @@ class Reader:
             return False
         if command.noop is None or (command.noop_if is not None and not command.noop_if(words)):
             return False  # SET ... EX neither waits for a round nor lowers the score of SET ... NX
+
         if command.noop_score >= NOOP_SCORE_MIN:
             return True
         if command.noop_rest > 0:
@@ -273,7 +287,7 @@ class Reader:
         return True
 
     def sample_noop(self, command: BoundCommand, words: Words) -> object:
-        """Like `_try_noop`, on data that no round has confirmed."""
+        """Update a command's score by trying one call. The answer may come from stale data."""
         self.reading = True
         try:
             with self.host.data_lock:

@@ -1,4 +1,11 @@
-"""A shard's timed work: time-outs, background jobs, and what is due every second."""
+"""A shard's timed work: timeouts, background jobs, and the checks of every second.
+
+A timer for each command would be expensive. Instead, a part calls `sweep_soon` when something
+begins to wait. A *sweep* then fails the overdue commands every 50 ms, until nothing is pending.
+
+A command should time out only if the cluster makes no progress. So its time starts again if this
+node was itself held up, as by a slow handler, or is working through a backlog.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +64,7 @@ class TimedParts(Protocol):
 
 
 class Housekeeping:
-    """Tells the parts that time has passed. Loop thread only. `sweep_soon` asks for a `sweep`."""
+    """Tells the parts that time has passed. Loop thread only."""
 
     def __init__(
         self,
@@ -94,6 +101,7 @@ class Housekeeping:
             parts.proposer.restart_timeouts()
             parts.read_queue.restart_timeouts()
         self._swept_index = parts.applier.index
+
         # Answers that arrived while the loop was held up may not have been read yet.
         polled_at = self.sweep_soon.asked_at if was_held_up else now
         parts.takeover.sweep()
@@ -103,6 +111,7 @@ class Housekeeping:
         requests.sweep(polled_at - grace_seconds)
         parts.reader.sweep(now)
         parts.turn.settle()
+
         held = parts.guard.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.sweep_soon()
@@ -118,6 +127,7 @@ class Housekeeping:
         return self._parts.clocks.now_ms() - applier.time_ms >= LATE_SECONDS * 1000
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
+        """Give each part its regular turn. `peers` has the other nodes' status from consensus."""
         parts = self._parts
         parts.guard.tick()
         self._repair.second_passed()
@@ -136,6 +146,7 @@ class Housekeeping:
         self._schedule_checks()
 
     def _schedule_checks(self) -> None:
+        """Let the nodes compare large values in full from time to time, while all is well."""
         parts = self._parts
         is_current = parts.state.is_whole() and parts.availability.is_current
         is_serving = is_current and parts.proposer.serving and not parts.guard.is_undecided
@@ -143,6 +154,7 @@ class Housekeeping:
         self._checks.second_passed(is_serving, is_leader, parts.clocks.now_ms())
 
     def _run_jobs(self) -> None:
+        """Do one step of the background jobs, such as building an index, and plan the next."""
         with self._host.data_lock:
             if self._host.store.background_jobs.do_some():
                 self._jobs_soon()

@@ -1,7 +1,12 @@
-"""The one definition of "ready": this node answers clients now, and may stand in for another.
+"""Decides whether this node is *ready*: it answers clients now, and may stand in for another.
 
-Probes, INFO and metrics ask `why_not`. The other nodes get a report every second and on each
-change, for handing over leadership and for RAFT SHUTDOWN.
+A node that merely runs may still be replaying its log, or have a stuck disk. A load balancer must
+not send it clients, and a rolling restart must not stop the next node yet. Probes, INFO and metrics
+all ask `why_not`. The other nodes get a report every second and on each change, for handing over
+leadership and for RAFT SHUTDOWN.
+
+Most of the evidence is in the status that the consensus process gives every second. Trouble with
+the disk or with that process counts only when it has lasted for a few seconds.
 
 A node that is full or paused is still ready, since it serves reads and votes. It is not fit to
 lead, however, and says so with each report.
@@ -89,13 +94,18 @@ class Readiness:
         )
 
     def own_reason(self) -> str:
-        """The other nodes hear only of these, or they could not replace the member at fault."""
+        """Like `why_not`, without the case that the whole cluster commits nothing.
+
+        Other nodes hear only of these reasons. If one member's fault made all nodes report that
+        they are not ready, none could replace it.
+        """
         if self._gate.closed is not None:
             return str(self._gate.closed)
         if stuck := self._why_stuck():
             return stuck
         if self._lacks_room:
             return "the node's disk has no room for the leader's snapshot"
+
         if self.is_replaying:
             return self.progress()
         if self._roles.current.role == "joining":
@@ -108,6 +118,7 @@ class Readiness:
             return "the node is checking that it is up to date"
         if indexing := self._host.store.background_jobs.why_not_ready():
             return indexing
+
         if self._router.is_joining:
             return "the node's group has not joined the cluster yet"
         if self._router.topology.is_removed:
@@ -127,7 +138,10 @@ class Readiness:
         return self._unanswered_seconds > STUCK_SECONDS and not self._gate.loading
 
     def _why_stuck(self) -> str:
-        """A leader goes on without its own disk until it has handed over."""
+        """Name the consensus process or the disk if it is stuck, or return "".
+
+        The disk needs its own check, because a leader can go on committing on its followers' disks.
+        """
         if self.is_consensus_stuck:
             return "the node's consensus process does not answer"
         if self._disk_late_seconds < STUCK_SECONDS:
@@ -167,6 +181,7 @@ class Readiness:
             return f"the node {what}"
         if self._starved_seconds >= STUCK_SECONDS:
             return "the node is behind: it waits for a snapshot, or the leader cannot hear it"
+
         index = self._applier.index
         began = self._first_index or 0
         if self._target_index - self._received_index > max(0, self._received_index - index):
@@ -222,7 +237,9 @@ class Readiness:
         self._reported = None
         stable = status.get("stable", 0)
         last = status.get("last", 0)
-        # A disk that is merely slow counts too, if the others go on without it.
+
+        # The disk is late if it has stored none of the waiting entries in this second, or lacks
+        # some that were committed a second ago. It is also late if the same write is still pending.
         is_late = self._stable_index == stable < last or stable < self._commit_index
         writing_after = status["wal"]["groups"] if status.get("is_writing") else -1
         is_late = is_late or self._writing_after == writing_after >= 0  # a vote is no entry
@@ -231,6 +248,7 @@ class Readiness:
             0, min(self._disk_late_seconds - 1, STUCK_SECONDS)
         )  # one good second is not enough
         self._disk_late_seconds = self._disk_late_seconds + 1 if is_late else eased
+
         commit = status.get("commit", 0)
         before = self._commit_index
         self._uncommitted_seconds = self._uncommitted_seconds + 1 if before == commit < last else 0
@@ -241,11 +259,13 @@ class Readiness:
         self._disputed_seconds = self._disputed_seconds + 1 if self._disputed() else 0
         self._stable_index = stable
         self._unanswered_seconds = 0
+
         self._read_status(status)
         if last < self._target_index and self.is_replaying and not self._receiving:
             self._missing_counts.append(self._target_index - last)
         else:
             self._missing_counts.clear()
+
         if is_late and self._disk_late_seconds == STUCK_SECONDS and not self._is_disk_full:
             self._host.log_warn(f"{self._why_stuck()} to the log; the node is not ready meanwhile")
         is_due = self._loop.time() - self._logged_at >= PROGRESS_SECONDS
@@ -254,7 +274,10 @@ class Readiness:
             self._host.log_info(self._why_stuck() or self.progress())
 
     def changed(self) -> None:
-        """The role or `is_current` has changed. A node that was cut off may have missed a lot."""
+        """Check again after a change of role or availability.
+
+        A node that was cut off may have missed a lot, so it is not ready before a fresh status.
+        """
         if not (self._roles.current.serving and self._availability.is_current):
             self._is_confirmed = False
         if self._roles.current.serving and not self._is_confirmed:
@@ -290,6 +313,8 @@ class Readiness:
                 "", Candidacy(self._takes_writes, self._settings.priority).encode()
             )
             self._link.send_note("", ReadinessReport(is_ready, self._applier.index).encode())
+
+        # The node may be ready in a moment, and the others should not wait a second to hear it.
         if self._is_confirmed and not (is_ready or self._will_recheck or self._state.is_stopping):
             self._will_recheck = True
             self._loop.call_later(RECHECK_SECONDS, self._recheck)

@@ -3,7 +3,7 @@
 A shard has about twenty parts, each with one job. This module only builds them, and tells them of
 rare events. The work for every entry is in `turn`. Clients belong to the `ShardOwner`.
 
-    a write     proposer ─► (stage, for machines) ─► link ─► the consensus process
+    a write     proposer ─► (machine_writes) ─► link ─► the consensus process
     an entry    the ring ─► turn ─► applier ─► the data, and the sender's answer
     a read      read_queue, until the data are current ─► reader
 
@@ -133,11 +133,14 @@ class Shard:
         self.started_ms = system.wall_ms()
         host.command_gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
+
         # A part calls this when something begins to wait, so that its timeout will be checked.
         sweep_soon = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
         self.senders_to_flush: list[Requester] = []
         state = self.state = ShardState(host)
         link = self.link = Link(loop, spawn, state, sweep_soon)
+
+        # The meaning of commands
         self.versions: Versions = ReplayingVersions(
             host, loop, self._version_owner(system), settings.folder, system.disk
         )
@@ -150,6 +153,8 @@ class Shard:
         self.dispatch_table = DispatchTable(
             host, versions, connection_commands, self._answer_machine_write
         )
+
+        # Writes, the checks on their results, and reads
         router = BatchRouter(versions.executor.schema_checksums, self._send_to_leader)
         self.proposer = Proposer(loop, self.senders_to_flush, owner.resume, sweep_soon, router)
         self.guard = Guard(
@@ -173,6 +178,8 @@ class Shard:
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
+
+        # Applying the log, and snapshots
         sessions = Sessions()
         self.pipeline = MachineWritePipeline(sessions)
         results = ResultApplier(
@@ -206,6 +213,8 @@ class Shard:
         self.loader = SnapshotLoader(
             loop, self.applier, state, system, self._load_began, self._load_ended
         )
+
+        # The node's place in the cluster
         self.events = Events(host, callbacks, system)
         self.roles = Roles(self.applier, self._role_changed)
         self.clocks = Clocks(host, loop, link, versions, self._update_serving, system)
@@ -224,6 +233,8 @@ class Shard:
             on_update=lambda: self.machine_writes.wake(),
         )
         self._repair = Repair(host, loop, settings, self)
+
+        # The writes of machines, and their time limits
         self.supervisor, self.watchdog = self._make_time_limits(settings, system)
         self.machine_writes = MachineWriteDriver(
             host,
@@ -251,6 +262,8 @@ class Shard:
             on_busy=self.machine_writes.handoff.extend_pause,
             catch_up=self.reader.catch_up,
         )
+
+        # These drive all the others.
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
         self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, sweep_soon)
@@ -318,7 +331,11 @@ class Shard:
         self.turn.drain_soon()
 
     def _write_ahead(self, words: list[object]) -> None:
-        """Propose a system command. Clients' writes must not hold up the one that they wait for."""
+        """Propose one of the node's own commands, ahead of the clients' unsent writes.
+
+        While the proposer is holding all writes until this very command is applied, the command has
+        to bypass it.
+        """
         is_urgent = self.guard.is_undecided and words[0] in AGREEMENT_ENTRIES
         if self._host.store.level < LEVEL_MIN or is_urgent:
             self.link.propose_control(words)
@@ -326,6 +343,7 @@ class Shard:
             self.proposer.write_ahead(words, SYSTEM_TARGET)
 
     def _agreed(self) -> None:
+        """React to a new agreement on what commands mean, which may release held writes."""
         self.clocks.agreed()
         if self._host.store.level >= LEVEL_MIN and not self.proposer.serving:  # writes may wait
             self._loop.call_soon(self._level_rose)
@@ -389,10 +407,12 @@ class Shard:
         if self.guard.track.every:
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
             self.applier.check_with(self.outcomes)
+
         self.turn.consensus_started()
         self.saving.known(ready.snapshot_index)
         shortcut = None if consensus is None else consensus.shortcut
         self.proposer.new_session(ready.start, consensus, shortcut)
+
         if ready.snapshot_path and ready.snapshot_index > self.applier.index:
             self.loader.load(ready.snapshot_path, consensus)
         else:
@@ -422,6 +442,7 @@ class Shard:
         self.availability.role_changed()
         self.expiry.lead(leads)
         self.memory.lead(leads, now.leader_nid)
+
         self._owner.role_changed()
         self.events.role_changed(before, now, now is reported)
         if before.serving and not now.serving:
@@ -429,6 +450,7 @@ class Shard:
         self.turn.settle_soon()
 
     def _resend(self) -> None:
+        """Repeat everything that consensus may have lost in a change of leader or link."""
         self.machine_writes.resend()
         self.proposer.resend()
         self.read_queue.ask_again()
@@ -448,6 +470,7 @@ class Shard:
         self.state.consensus = None
         if consensus is None:
             return
+
         self.turn.drain_rest(consensus)
         self.turn.forget()
         self.proposer.drop_session()  # first, or another thread might use a closed descriptor
@@ -455,6 +478,7 @@ class Shard:
         consensus.close()
         self.link.requests.drop()
         self.read_queue.hold()
+
         if self.state.is_stopping:
             self._owner.ended()
             return
@@ -462,6 +486,7 @@ class Shard:
         self.settle()
         if self.state.has_failed:
             return
+
         text = self.link.restarts.ended(how)
         if text is not None:
             self.state.fail(text, 1)

@@ -1,11 +1,15 @@
-"""A shard's turn: apply the records from the ring for a bounded time, then release the answers.
+"""A shard's turn: apply committed entries for a bounded time, and then send the replies.
 
-This is compiled, and the shard's other parts are not. So it calls them only when they have work,
-which each one shows in a field. A turn for a lone SET then runs no interpreted code.
+Entries and confirmations of reads arrive as *records* in the *ring*, a queue in shared memory. The
+shard calls `drain` when there are new ones. Applying stops after 10 ms, so that a backlog does not
+keep the node from its sockets. No reply leaves before the *guard*, which compares results between
+nodes, has seen its entry.
 
-The *ring* is the queue in shared memory that brings committed entries and confirmations of reads.
-The *guard* compares results with other nodes. A *stall* stops before an entry that we cannot run.
-Call `drain` when records arrive, and after a load or a stall. Call `settle` for other answers.
+Applying pauses while a snapshot is loaded, and during a *stall*, in which the node waits in front
+of an entry that its program cannot run. The shard calls `drain` again afterwards.
+
+This module is compiled, and many of the shard's parts are not. So it calls them only when a field
+shows that they have work. A turn for a lone SET then runs no interpreted code.
 """
 
 from __future__ import annotations
@@ -103,7 +107,7 @@ class Turn:
         self._taken.clear()
 
     def consensus_started(self) -> None:
-        """A new consensus process does not know yet whether clients are waiting."""
+        """Note that the new consensus process has not been told of any waiting clients."""
         self.has_waiters = False
 
     def set_role_pending(self, is_pending: bool) -> None:
@@ -120,10 +124,15 @@ class Turn:
             self._state.consensus.read(context, by_lease)
 
     def lease(self) -> Lease | None:
+        """Return the lease for reads without a round, if we have applied all that it covers."""
         consensus = self._state.consensus  # the caller may be in another thread
         shown = None if consensus is None else consensus.lease()
         if shown is None or shown[0] != self._applier.index:
             return None
+
+        # One number holds the lease's end, a flag, and the *horizon* of a lease that a follower has
+        # borrowed: how far the leader's clock may get ahead of `clock_ms`. If a key expires within
+        # that time, the leader might hide it while we still show it.
         index, clock_ms, packed = shown
         is_sole_voter = packed >= SOLE_VOTER
         horizon_ms = packed % SOLE_VOTER // HORIZON_UNIT
@@ -153,6 +162,7 @@ class Turn:
         """Take and apply records for at most a time slice, then answer."""
         if not self._may_apply():
             return  # `drain` is called again after the load or apply stall
+
         index = self._applier.index
         consensus = self._state.consensus
         has_entries = consensus is not None and not self._confirm_reads(consensus)
@@ -163,9 +173,12 @@ class Turn:
                     self._guard.turn()
             if self._state.is_halted:
                 return
+
         if self.is_role_pending:
             self._roles.show()
         self.settle()
+
+        # Start the work that the new entries have made due.
         if self._machine_writes.is_busy:
             self._machine_writes.run()
         if self._applier.index != index and self._store.removed != self._expiry.removed:
@@ -195,6 +208,7 @@ class Turn:
         return self._taken
 
     def _apply_slice(self) -> None:
+        """Apply records for one time slice, and then run the callbacks that they have deferred."""
         until = self._monotonic() + SLICE_SECONDS
         deferred = self._changes.deferred = {}
         try:
@@ -206,6 +220,7 @@ class Turn:
                     break
         except Exception as error:
             self._apply_failed(error)
+
         self._changes.deferred = None
         for call in deferred:
             call()
@@ -241,6 +256,7 @@ class Turn:
                 self._apply(taken.at(0))
             taken.popleft()
             applier.give_way()
+
             if stall.after_entry is not None:
                 stall.run_after_entry()
             if applier.snapshot_wanted is not None:
@@ -252,6 +268,7 @@ class Turn:
                     consensus.applied(applier.index)
             elif taken.size and self._monotonic() > until:  # short entries can be slow to apply
                 return True
+
         if not taken.size:  # even during a load: the next record may be a long time coming
             consensus.release()
         return not (self._state.is_loading or consensus.sleep())
@@ -272,7 +289,11 @@ class Turn:
         waits.touched(hits)
 
     def _pass_over(self, record: bytes | memoryview) -> None:
-        """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
+        """Process a record during a stall in which this node has asked another for a snapshot.
+
+        Log entries are dropped, since the snapshot will cover them. If consensus sends the log
+        again from our index instead, the stall is over.
+        """
         head = header(record)
         error = self._stall.error
         # A snapshot record without a term names no file, and makes the log start over.
@@ -288,6 +309,9 @@ class Turn:
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
         flush_all(self._senders_to_flush)
+
+        # A follower may hear of other nodes' commits a little late. While clients here wait for
+        # changes, we ask consensus to get each one at once.
         is_heard = self._channels.clients or self._changes.tracking.clients
         has_waiters = bool(is_heard or self._changes.has_feed or self._dispatch_table.waits.waiters)
         if has_waiters != self.has_waiters and self._state.consensus is not None:

@@ -1,16 +1,15 @@
-"""Runs the writes of machines so that a bad one costs at most one node, once.
+"""Wraps each call to a machine, so that a bad one costs at most one node, once.
 
-Before a call runs, the *mark* names it (`_ipc.call_mark`). If it takes too long, the `watchdog`
-interrupts it. If it costs its node, the others hear of it from that node's consensus process, and
-test it in a forked child first (`suspects`, `trials`). If that child dies or hangs too, the call
-fails with an error that no client retries. Otherwise the node runs it.
+For a write, `run` takes three steps. It sends a suspect to its trial. It names the call in the
+mark, in case this process does not survive it. And it lets the watchdog interrupt the call. The
+supervisor also exchanges suspects and verdicts with the other nodes.
 
-A read is marked and watched too; see `read_suspects`.
+These guards are for mistakes and retries. Commands are trusted code, and there are gaps:
 
-These guards are for mistakes and retries. Commands are trusted code, so one that signals its
-process, or leaves a thread behind to end it, can do so on each leader in turn. Calls that begin on
-several nodes at once can cost each of them: waiting reads that one write wakes, and writes that are
-tried on their callers' nodes. Suspicion is by command, so three that share a bad helper cost three.
+- A call that signals its process, or leaves a thread behind to end it, can do so on each leader.
+- A call that begins on several nodes at once can cost each of them. That happens to waiting reads
+  that one write wakes, and to dry runs on the callers' nodes.
+- Suspicion is by command, so three commands that share a bad helper can cost three nodes.
 """
 
 from __future__ import annotations
@@ -62,12 +61,12 @@ T = TypeVar("T")
 NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
 LONG_CALL_MS: Final = 1000  # after which another node's call is logged
-READ_LIMIT_MS: Final = 0  # by which a mark tells a read from a write
+READ_LIMIT_MS: Final = 0  # a mark with this time limit stands for a read
 VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
 
 
 class CallSupervisor(CallGuard):
-    """Marks, times and isolates calls. Loop thread only."""
+    """Marks, times and isolates calls. `term` returns the Raft term that this process knows."""
 
     def __init__(
         self,
@@ -100,11 +99,12 @@ class CallSupervisor(CallGuard):
         self._limit_ms = 0  # for each of the calls that are running
         self._alarm_seconds = 0.0  # left of the process' alarm when the calls began
         self._pid = os.getpid()
-        self._is_forked = False  # by the write that is running
+        self._is_forked = False  # this process is a child that the running write has forked
         self._run_call = executor.run
 
     def open(self) -> None:
         """Map the mark, and suspect the call that the previous process did not finish."""
+        # A node without machines needs no mark.
         if not self._executor.schema_checksums:
             return
         path = NodeFile.CALL.path(self._settings.folder, self._host.nid)
@@ -112,6 +112,7 @@ class CallSupervisor(CallGuard):
             self._mark = CallMark(self._system.map_mark(path, True))
         except OSError as error:
             self._host.log_warn(f"cannot map {path}, so a crash would name no write: {error}")
+
         serial, call = read_mark(self._mark)
         self._mark.clear()
         self._mark.set_term(0)
@@ -137,11 +138,18 @@ class CallSupervisor(CallGuard):
         self._mark.clear()
 
     def forked(self) -> None:
-        """A write's child must end with that write, or it would go on as a copy of the node."""
+        """Note, in a new child process, whether a write has forked it.
+
+        Such a child must exit when the write returns, or it would go on as a copy of the node.
+        """
         self._is_forked = bool(self._write_watch.command)
 
     def shutdown_asked(self) -> None:
-        """A write that stops its node counts as a crash, or a timer would stop each next leader."""
+        """Convict the running write, if any, when the node is told to shut down from its thread.
+
+        A write that stops its node counts as a crash. Otherwise a timer that does so would stop
+        each next leader too.
+        """
         if os.getpid() != self._pid:  # in a child, whose parent is the node
             os._exit(1)
         if self._write_watch.command:
@@ -186,17 +194,18 @@ class CallSupervisor(CallGuard):
         if self.suspects.known and (note := self.suspects.note()):
             self._link.send_note("", note)
 
-    # For the stage
+    # Running calls
 
     def has_term_after(self, term: int) -> bool:
-        """Whether news of a later term than this one is waiting in the pipe.
+        """Whether consensus has shown, through the mark, that a later term than `term` has begun.
 
-        The next leader may be running the same calls already, and a bad one would cost both nodes.
+        Its usual message waits in the pipe while calls run. We must stop sooner: the next leader
+        may be running the same calls already, and a bad one would cost both nodes.
         """
         return self._mark.term() > term
 
     def begin(self, is_resumed: bool) -> None:
-        """Some calls follow, and then `end`. With `is_resumed`, they are the rest of a batch."""
+        """Start a time slice of calls, which `end` ends. `is_resumed` says that a batch goes on."""
         self._write_watch.begin(True, is_resumed)
         self._prepare_for_calls()
 
@@ -225,21 +234,26 @@ class CallSupervisor(CallGuard):
         failure: MakeFailure,
         is_alone: Callable[[], bool],
     ) -> Result | None:
-        """Like `Executor.run`, for one of a batch's calls. None while a child is testing it.
+        """Run the write `calls[index]` and return its result, or None while it is on trial.
 
-        `is_alone` tells whether no other write is waiting.
+        After None, ask again soon. If the call is interrupted or fails its trial, the result is an
+        error without changes. `is_alone` tells whether no other write is waiting for it.
         """
         words = calls[index]
         command, checksum = self._id_of(words)
+
         if self.suspects.known or self.trials.pending:
             call_id = CallId(command, checksum)
-            if nid := self.suspects.node_stuck_in(call_id):  # it is trying an idle write
+
+            # The caller's node may be stuck in a dry run of this very call.
+            if nid := self.suspects.node_stuck_in(call_id):
                 return self._executor.abort(stuck_error(command, nid))
             try:
                 if not self.trials.admits(call_id, calls, index, is_alone):
                     return None
             except RaftException as error:
                 return self._executor.abort(error)
+
         try:
             return self._run_marked(command, checksum, self._run_call, words, failure)
         except Interrupted as error:
@@ -250,12 +264,17 @@ class CallSupervisor(CallGuard):
             raise
 
     def dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
-        """Try a write on this node. Returns NotImplemented for one that is left to the stage."""
+        """Try a write on its caller's node, to see whether it would change nothing or only wait.
+
+        Returns its answer, or NotImplemented if it has to go to the leader. A suspect always goes
+        there untried. Raises CommandError at the time limit.
+        """
         call_id = CallId(*self._id_of(words))
         suspects = self.suspects
         began = self._system.monotonic()
         if suspects.known and (suspects.node_stuck_in(call_id) or suspects.limit_of(call_id, 0)):
             return NotImplemented
+
         self._write_watch.begin(False)
         self._prepare_for_calls()
         try:
@@ -267,7 +286,8 @@ class CallSupervisor(CallGuard):
         finally:
             self.end()
             if self._system.monotonic() - began > QUICK_MS_MAX / 1000:
-                # Consensus would report the end only after the leader has got the same call.
+                # Say at once that the call has ended. Consensus would do so only at its next poll,
+                # and until then the leader would refuse the call as stuck.
                 self._link.send_note("", call_mark.RunningCall().encode())
 
     def run_local_read(self, run: NamedRead, words: list[Any]) -> Any:
@@ -278,12 +298,14 @@ class CallSupervisor(CallGuard):
         """Run a read, or a write's validators. Raises if that call has cost another node."""
         if self._write_watch.command:  # inside a write, whose mark must stay
             return run.read(words)
+
         try:
             checksum = crc32(packb(words[1:]))
         except CommandError:  # Python objects, which no client has sent
             return self._read_watch.run(run, words)
         if self._stuck_reads or self._fatal_reads or self.suspects.known:
             self._reads.check(CallId(run.name, checksum), run.read, words)
+
         self._serial += 1
         self._mark.set(self._serial, run.name, checksum, READ_LIMIT_MS)
         try:
@@ -346,7 +368,8 @@ class CallSupervisor(CallGuard):
                 watch.disarm()
 
     def _interrupted(self, call_id: CallId, error: Interrupted) -> CommandError:
-        self._mark.clear()  # it may have struck in the `finally` above
+        """Clean up after an interrupted call, convict it, and return its caller's error."""
+        self._mark.clear()  # it may have struck in the `finally` of `_run_marked`
         self._write_watch.disarm()
         line = program_line(traceback.walk_tb(error.__traceback__))
         seconds = self._settings.write_seconds_max

@@ -1,8 +1,11 @@
 """Keeps a client's retries from taking a bad read to one node after another.
 
-While one node is stuck in a read, the others refuse that very call. If the node has died in it,
-they test that call in a child first. Other calls of the command go on, since that node may just
-have been frozen.
+A read runs on whichever node gets it, and a client that hears nothing tries the next. So while one
+node has been stuck in a read for 3 s or more, the others refuse that very call with TRYAGAIN. If
+the node has died in it, they first test the call in a forked child, and wait up to a second for
+that.
+
+Unlike with writes, other calls of the command go on, since that node may just have been frozen.
 """
 
 from __future__ import annotations
@@ -78,22 +81,28 @@ class ReadSuspects:
         for nid, stuck in self.stuck.items():
             if stuck.call_id == call_id:
                 raise stuck_error(call_id.command, nid)
+
         victims = [nid for nid, fatal in self.fatal.items() if fatal.call_id == call_id]
         is_guilty = self._suspects.is_endless(call_id)
         if not (victims or is_guilty):
             return
+
         try:
             self._test(read, words)
             is_guilty = False
         except ChildProcessError as error:
             raise CommandError(f"{call_id.command} crashed its process ({error})") from None
         except TimeoutError:  # which proves nothing by itself
+            # An innocent read may take more than a second too. It is guilty only if its first node
+            # was stuck in it as well.
             if not is_guilty and any(self.fatal[nid].was_stuck for nid in victims):
                 is_guilty = True
                 self._suspects.convict(call_id, is_endless=True)
                 self._announce()
         except OSError:
             pass  # there is no child, so we know no more than before
+
+        # We do not get here after a crash, so such a call is tested again each time.
         for nid in victims:
             del self.fatal[nid]
         if is_guilty:

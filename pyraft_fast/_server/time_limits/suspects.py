@@ -1,13 +1,14 @@
-"""The calls that may have cost a node, and that are tested in a forked child first.
+"""Remembers the calls that may have cost a node, and decides which calls need a trial.
 
     suspect   It was running when its node died, or lost the leadership. `kill -9` hits innocent
               calls too, so it is forgotten as soon as it has passed in a child.
-    guilty    It has crashed that child too, or has reached the time limit. Nodes tell each other
-              of these every second and on each new link, so a restart forgets none.
+    guilty    It has crashed that child too, or is *endless*: it has reached the time limit. Nodes
+              tell each other of these every second and on each new link, so a restart loses none.
 
-The same call is tested for a day. For a shorter time, so are all calls of its command, because
-callers often come back with other arguments. Its timers count as such calls. This module does no
-I/O.
+The same call gets trials for a day. For a shorter time, so do all calls of its command, because
+callers often come back with other arguments. Timers that run the command count as its calls.
+
+None of this is in the log, so nodes may know different suspects. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -21,15 +22,19 @@ from pyraft_fast._ipc.call_mark import GUILTY_KIND, GUILTY_PREFIX, RunningCall
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast.errors import TryAgain
 
-CALL_SECONDS: Final = 86_400.0
+CALL_SECONDS: Final = 86_400.0  # for which a call is remembered
+SUSPECTS_MAX: Final = 100  # with more, the oldest is forgotten
+
+# For how long the other calls of the same command get trials too. After a quick crash, a number of
+# them must also pass within the longer time, or a rare command would go untested.
 SUSPECT_COMMAND_SECONDS: Final = 10.0
-SUSPECT_COMMAND_CALLS: Final = 100  # that must pass too, or a rare command would go untried
 GUILTY_COMMAND_SECONDS: Final = 600.0
-ENDLESS_LIMIT_SECONDS: Final = 1.0  # for the command of a call that has reached the limit
-QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see `TrialLimit`
-QUICK_MS_MAX: Final = 500
-REPORT_SECONDS_MAX: Final = 1.0  # a running call is reported ten times as often
-SUSPECTS_MAX: Final = 100  # then the oldest is forgotten
+SUSPECT_COMMAND_CALLS: Final = 100
+
+QUICK_MS_MAX: Final = 500  # a suspect that had run for longer is *slow*, and otherwise *quick*
+QUICK_LIMIT_SECONDS: Final = 5.0  # for the trial of a quick suspect
+ENDLESS_LIMIT_SECONDS: Final = 1.0  # for the trials of a command after one call was endless
+REPORT_SECONDS_MAX: Final = 1.0  # an older report is out of date, since one comes every 0.1 s
 TIMER_FOR: Final = "the timer for "  # begins the command of a call that a timer makes
 
 
@@ -58,10 +63,11 @@ def _runs_same_write(command: str, other: str) -> bool:
 
 
 class TrialLimit(NamedTuple):
-    """How long a call may run in a child.
+    """How long a call may run in a child, and whether it fails if it takes longer.
 
     A child has no other threads, so a write that waits for a thread pool hangs only there. If a
-    quick suspect takes too long, that proves nothing (`is_final` is False).
+    call was quick on its node and takes too long in the child, that proves nothing. `is_final` is
+    then False, and the node runs the call after all.
     """
 
     seconds: float
@@ -70,23 +76,24 @@ class TrialLimit(NamedTuple):
 
 @dataclass
 class Suspect:
-    """Times are on the monotonic clock."""
+    """The evidence against one call, which was recorded at `since` on the monotonic clock."""
 
     since: float
     is_guilty: bool = False
-    is_endless: bool = False
+    is_endless: bool = False  # it has reached the time limit
     is_slow: bool = False
-    trials_left: int = 0  # calls of its command
+    trials_left: int = 0  # the calls of its command that have yet to pass
     nid: str = ""  # the node that is still running it, as far as we know
     term: int = -1  # in which that node began; the call is harmless until the next one
 
     def covers_command(self, now: float) -> bool:
+        """Whether the other calls of its command still need trials because of it."""
         is_long = self.is_guilty or self.trials_left > 0
         return now < self.since + (GUILTY_COMMAND_SECONDS if is_long else SUSPECT_COMMAND_SECONDS)
 
 
 class Suspects:
-    """`term` gives the current Raft term."""
+    """The suspect and guilty calls that this node knows. `term` returns the current Raft term."""
 
     def __init__(self, monotonic: Callable[[], float], term: Callable[[], int]) -> None:
         self._monotonic = monotonic
@@ -95,14 +102,18 @@ class Suspects:
 
     def report(self, nid: str, call: RunningCall) -> None:
         """Take note of what a node is running, or was running when it died."""
+        # A node runs one call at a time, so the call that it reported before has ended or is this
+        # one.
         self._forget(lambda _, suspect: suspect.nid == nid)
         call_id = CallId.of(call)
         known = self.known.get(call_id)
         if not call.command or (known is not None and known.is_guilty):
             return
+
         if call.ran_ms >= call.limit_ms:
             self.convict(call_id, is_endless=True)
             return
+
         suspect = Suspect(self._monotonic(), is_slow=call.ran_ms > QUICK_MS_MAX)
         if not call.has_crashed:
             suspect.nid = nid
@@ -115,12 +126,14 @@ class Suspects:
         """Record a verdict, unless a newer one is known."""
         known = self.known.get(call_id)
         since = self._monotonic() - age_seconds
-        # A verdict gets a little younger each time that a note carries it.
+
+        # A note gives a verdict's age, without the time that the note took. Without this margin,
+        # nodes that repeat a verdict to each other would keep making it younger.
         if known is None or not known.is_guilty or since > known.since + SUSPECT_COMMAND_SECONDS:
             self._add(call_id, Suspect(since, is_guilty=True, is_endless=is_endless, is_slow=True))
 
     def acquit(self, call_id: CallId) -> None:
-        """This very call has passed."""
+        """Record that a call has passed its trial. A guilty one stays on the list all the same."""
         for suspect in self._of_command(call_id.command).values():
             suspect.trials_left -= 1
         self._forget(lambda other, suspect: other == call_id and not suspect.is_guilty)
@@ -148,6 +161,7 @@ class Suspects:
         ]
         if not reasons:
             return None
+
         if any(suspect.is_endless and suspect.covers_command(now) for suspect in reasons):
             return TrialLimit(ENDLESS_LIMIT_SECONDS, is_final=True)
         if seconds_max <= QUICK_LIMIT_SECONDS or any(suspect.is_slow for suspect in reasons):

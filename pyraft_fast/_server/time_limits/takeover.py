@@ -1,19 +1,23 @@
-"""Replaces a leader whose serving process hangs, since machines' writes have to pass it.
+"""Replaces a leader whose serving process hangs, since the writes of machines have to pass it.
 
-A follower whose batch makes no progress for 0.3 s sends the leader a note. If 0.6 s more pass
-without a reply, it asks for the leadership. While a write is merely slow, its node's `watchdog`
-keeps sending notes, so the write is not started elsewhere and its caller does not time out.
-Timers, leader tasks and eviction need that process too. So a follower without a batch does the
-same, more slowly, once the leader no longer reports that it is ready.
+Raft does not notice that, because the leader's consensus process still sends heartbeats. So each
+node watches its own oldest batch of writes:
 
-A member judges the leader only if it has itself caught up. Its note and the reply may be stuck
-behind megabytes on a slow link. So a read round follows each note over the same links, and the time
-until this node has applied that round's index does not count.
+    0.3 s without progress     it sends the leader PROBE, and a working leader answers ALIVE
+    0.9 s without an answer    it tells all nodes TAKEOVER, and asks Raft for the leadership
+    1.2 s without progress     it resends its batches, in case the leader has dropped them
 
-The next leader runs the call that was in progress in a child process (`suspects`). In case it has
-not heard of that call, nodes are more patient after a takeover, and a batch whose callers have
-timed out is never run again. A huge write may keep the GIL for seconds on each leader in turn, so
-the patience grows with each takeover that follows another, until the write gets through.
+While a write is merely slow, the leader's watchdog sends BUSY, which starts all three counts again.
+Timers, leader tasks and eviction need the leader's serving process too. So a follower without a
+batch also probes, once the leader no longer reports that it is ready, and takes over after 5 s.
+
+A probe or its answer may be stuck behind megabytes on a slow link, which is not the leader's fault.
+So each probe is followed by an empty linearizable read. That uses the same links, but needs only
+the leader's consensus process. The time until it returns does not count.
+
+A huge but valid write may keep the GIL for seconds, and would unseat each leader in turn. So every
+takeover triples the *patience* of all nodes, the factor on the time that they wait for an answer,
+until the write gets through. It is back to 1 after a few calm seconds.
 """
 
 from __future__ import annotations
@@ -31,18 +35,23 @@ from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.future import Future
 
-# Sweeps are counted instead of seconds, so that this node's own pauses blame nobody else.
+# A sweep is the shard's check for timeouts, every 50 ms. We count those instead of reading a clock,
+# so that a pause of this node is not blamed on the leader.
 PROBE_SWEEPS: Final = 6
 TAKEOVER_SWEEPS: Final = 18
 RESEND_SWEEPS: Final = 24  # without progress at a leader that replies; doubled each time
 UNREADY_SECONDS: Final = 5  # without a reply, in place of `TAKEOVER_SWEEPS` if nothing waits
 WARY_SECONDS: Final = 5  # without trouble, before the patience is back to normal
 PATIENCE_MAX: Final = 81  # times `TAKEOVER_SWEEPS`; each takeover triples it
+# "stage" is the tag of these notes between nodes.
 PROBE, ALIVE, BUSY, TAKEOVER = NOTES = [packb(["stage", 0, number]) for number in range(4)]
 
 
 class Takeover:
-    """Watches the leader, and answers the nodes that watch this one."""
+    """Watches the leader, and answers the nodes that watch this one.
+
+    `on_busy` is called for each BUSY note. `catch_up` starts an empty linearizable read.
+    """
 
     def __init__(
         self,
@@ -63,7 +72,7 @@ class Takeover:
         self._events = events
         self._on_busy = on_busy  # another node is computing
         self._catch_up = catch_up
-        self._probe_read: Future | None = None  # that followed the last probe
+        self._probe_read: Future | None = None  # the read that followed the last probe
         self._watched = (0, 0)  # the term, and the oldest pending batch
         self._silent_sweeps = 0  # since the leader last answered
         self._stuck_sweeps = 0  # since that batch became the oldest, or the leader said BUSY
@@ -82,10 +91,11 @@ class Takeover:
         return self._patience > 1
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
-        """Count the seconds in which no node was busy or silent, without this one's pauses."""
+        """Watch a leader that is not ready, and lower the patience after enough calm seconds."""
         self.was_leader_busy = self._is_leader_busy
         self._is_leader_busy = False
         self._watch_unready(peers)
+
         is_silent = self._proposer.oldest_via_leader and self._silent_sweeps > PROBE_SWEEPS
         is_silent = is_silent or self._unready_seconds > 1
         self._calm_seconds = 0 if is_silent else self._calm_seconds + 1
@@ -113,7 +123,7 @@ class Takeover:
         self._probe_read = self._catch_up()
 
     def _has_caught_up(self) -> bool:
-        """Whether the round behind the last probe has passed. One that failed is repeated."""
+        """Whether the read behind the last probe has returned. One that failed is repeated."""
         if self._probe_read is None:
             return True
         if not self._probe_read.done():
@@ -122,7 +132,7 @@ class Takeover:
         return self._probe_read is None
 
     def _raise_patience(self) -> None:
-        """Several nodes may ask for the same takeover."""
+        """Triple the patience, but once per term: several nodes may ask for the same takeover."""
         term = self._roles.current.term
         if term != self._wary_term or not self.is_wary:
             self._patience = min(3 * self._patience, PATIENCE_MAX)
@@ -142,10 +152,12 @@ class Takeover:
             return
         if not self._has_caught_up():
             return
+
         self._stuck_sweeps += 1
         if self._stuck_sweeps == self._resend_at:
             self._resend_at *= 2
             self._proposer.resend()
+
         self._silent_sweeps += 1
         if self._silent_sweeps % PROBE_SWEEPS == 0:
             self._probe(role)
@@ -160,7 +172,9 @@ class Takeover:
         text = f"node {role.leader_nid} leads but does not run writes; asking it to hand over"
         self._host.log_warn(text)
         self._events.note(text)
-        # If asking for this node has not helped, as when its queue is full, any other may lead.
+
+        # First we ask for the leadership ourselves. If that has not helped in this term, as when
+        # our own queue is full, we let the leader choose any node.
         is_first = role.term != self._asked_term
         self._asked_term = role.term
         self._link.transfer(self._host.nid if role.role == "follower" and is_first else "")

@@ -1,9 +1,12 @@
 """Tests suspect calls in forked children, while the node goes on with its work.
 
 A child only shows whether a call ends. Its result never counts, because all forks begin with the
-same random generators and counters, and would give out the same ids.
+same random generators and counters, and would give out the same ids. So a call that passes runs
+twice, and any effect that it has outside its machine happens twice.
 
-    at once        the loop waits 50 ms, in which most calls pass
+A trial may take as long as the write's time limit, and other writes cannot wait for that:
+
+    first 50 ms    the whole event loop waits, since most calls pass in this time
     up to 0.5 s    the node serves its clients, and the writes behind the call wait
     afterwards     the call waits only while no other write does. Otherwise it gets TRYAGAIN; the
                    child goes on, and the call's next attempt gets the verdict
@@ -22,8 +25,8 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._server.time_limits.suspects import CallId, Suspects, TrialLimit
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
-BLOCK_SECONDS: Final = 0.05
-HOLD_SECONDS: Final = 0.5
+BLOCK_SECONDS: Final = 0.05  # for which the whole event loop waits for a child
+HOLD_SECONDS: Final = 0.5  # for which other writes wait for it
 VERDICT_SECONDS: Final = 60.0  # for which a verdict waits for the next attempt
 CHILDREN_MAX: Final = 4
 PASSED, NOT_DUE = b"passed", b"not due"  # the reports of a child
@@ -42,7 +45,10 @@ class Trial:
 
 
 class Trials:
-    """`convict(call_id, is_endless, what)` records a verdict, and returns the caller's error."""
+    """The running trials, and the verdicts that no caller has collected yet.
+
+    `convict(call_id, is_endless, what)` records a call as guilty, and returns its caller's error.
+    """
 
     def __init__(
         self,
@@ -90,6 +96,7 @@ class Trials:
             if trial.error is not None:
                 raise trial.error
             return True
+
         if self._system.monotonic() - trial.began < HOLD_SECONDS or is_alone():
             return False
         raise TryAgain(
@@ -127,9 +134,11 @@ class Trials:
     def _start(
         self, call_id: CallId, limit: TrialLimit, calls: Sequence[list[Any]], index: int
     ) -> Trial:
+        """Begin a trial. Raises TryAgain if no child can be forked."""
         running = self.running
         if len(running) >= CHILDREN_MAX:
             self._abandon(running[-1])  # the older ones are closer to their verdicts
+
         child = self.spare
         self.spare = None
         if child is None:
@@ -139,6 +148,7 @@ class Trials:
             except OSError as error:
                 why = f"it needs a separate process ({error.strerror})"
                 raise TryAgain(f"{call_id.command} was not executed: {why}") from None
+
         child.start(index)
         trial = self.pending[call_id] = Trial(call_id, limit, self._system.monotonic(), child)
         return trial
@@ -163,6 +173,7 @@ class Trials:
         except ChildProcessError as error:
             self._end(trial, self._convict(trial.call_id, False, f"crashed its process ({error})"))
             return
+
         if report == PASSED:
             self._suspects.acquit(trial.call_id)
             self.close_spare()
@@ -188,13 +199,17 @@ class Trials:
         return self._system.monotonic() - trial.began >= trial.limit.seconds
 
     def _judge_timeout(self, trial: Trial) -> CommandError | None:
+        """Return the error for a call whose child ran out of time, or None if it may run anyway."""
         command = trial.call_id.command
         if not trial.limit.is_final:
             self._suspects.acquit_command(command)
             return None
+
         what = f"did not finish within {trial.limit.seconds:g} s"
         if trial.limit.seconds >= self._settings.write_seconds_max:
             return self._convict(trial.call_id, True, what)
-        # Another conviction would prolong the shorter limit.
+
+        # It has only missed the short limit that follows an endless call. Convicting it would start
+        # that period again, and a command that needs 2 s would never recover.
         why = "which is its limit for a while because an earlier call never ended"
         return CommandError(f"{command} {what}, {why}; nothing changed")

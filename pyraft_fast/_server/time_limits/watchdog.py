@@ -1,8 +1,11 @@
-"""The thread that acts while the program's code keeps a node busy.
+"""The thread that logs and interrupts commands while the program's code keeps a node busy.
 
-After a second, it logs the command and the line that it is at. A `Policy` says what else happens
-to each kind of command. One that keeps the GIL stops this thread too. If that is a write, other
-nodes take over; see `takeover`.
+Four times a second, it looks at a `Watch` for each kind of command. After a second, it logs the
+command and the line that it is at. A `Policy` says what else happens to that kind.
+
+To interrupt a command, it has Python raise `Interrupted` in the command's thread. That takes effect
+only when the thread next runs Python code. A command that keeps the GIL stops the watchdog too. If
+that is a write, the other nodes get no BUSY notes, and take over.
 
 A command's time starts over when a debugger lets it go on.
 """
@@ -133,6 +136,7 @@ class Watchdog:
                     has_failed = True
 
     def _check(self, watch: Watch, policy: Policy) -> None:
+        """Act on the command that one watch shows. The caller holds that watch's lock."""
         now = self._system.monotonic()
         command, seconds = watch.sample(now)
         if command and _is_in_debugger(watch):
@@ -140,6 +144,9 @@ class Watchdog:
             self._on_debugger()
         seconds = min(seconds, now - self._debugged_at)
         seconds_max = policy.seconds_max(self._settings)
+
+        # Ask the other nodes to wait for a slow write, but not for one that ignores its
+        # interruption. Our silence then makes them take over.
         if policy.holds_up_cluster:
             if self.write_watch.hung:
                 return
@@ -147,6 +154,7 @@ class Watchdog:
                 self._give_up(command, seconds)
                 return
             self.write_watch.report_delay(now)
+
         if not command:
             return
         if seconds >= SLOW_SECONDS and now >= self._warn_at.get((policy, command), 0.0):
@@ -157,7 +165,7 @@ class Watchdog:
             watch.interrupt()
 
     def _give_up(self, command: str, seconds: float) -> None:
-        """An interruption strikes only in Python code, and not in `time.sleep`, for example."""
+        """Declare the node hung, because its write has not ended although it was interrupted."""
         line = _current_line(self.write_watch)
         self.write_watch.declare_hung(
             f"{command} has run for {seconds:.0f} s and cannot be interrupted{line}; "

@@ -1,6 +1,17 @@
-"""What the `watchdog` sees of the running commands: a `Watch` for each kind.
+"""Shows the watchdog's thread which command is running, and lets it interrupt only that one.
 
-Kinds can nest, as when a handler calls a machine's read.
+There is a `Watch` for each kind of command: machines' writes, machines' reads, and plain handlers.
+They are separate because kinds can nest, as when a handler calls a machine's read.
+
+The hard case is a command that ends just as it is interrupted. The exception would then strike in
+the node's own code. Taking a lock for every command would be slow, so each side first sets its own
+field, and then looks at the other's:
+
+    watchdog, under the lock             the command's thread
+    sets `is_interrupting`               clears `command`
+    if `command` is set, interrupts      if `is_interrupting` is set, calls `disarm`
+
+At least one of them sees the other. `disarm` waits for the lock, and catches the exception.
 """
 
 from __future__ import annotations
@@ -85,7 +96,7 @@ class HandlerWatch(Watch):
         self._tracker = host.store.tracker
 
     def sample(self, now: float) -> tuple[str, float]:
-        """Ask the keyspace first."""
+        """Like `Watch.sample`, with the handler that the keyspace says is running."""
         self.command = self._tracker.handler or ""
         self._serial = self._tracker.handler_calls
         return Watch.sample(self, now)
@@ -141,9 +152,10 @@ class ReadWatch(Watch):
 
 
 class WriteWatch(Watch):
-    """The writes of machines. Those between `begin` and `end` are timed together.
+    """The writes of machines. The calls of one time slice, from `begin` to `end`, share a limit.
 
-    `on_slow` is called in the serving thread when they have held it up.
+    A slice starts no call after its first 0.1 s, so each call gets nearly the whole limit.
+    `on_slow` is called in the serving thread after a slow slice, to restart this node's timeouts.
     """
 
     def __init__(self, host: Host, link: Link, system: System, on_slow: Callable[[], None]) -> None:
@@ -156,12 +168,17 @@ class WriteWatch(Watch):
         self._on_slow = on_slow
         self._began = 0.0
         self._reported_until = 0.0
-        # Other nodes wait only for the writes on the leader's stage.
+
+        # Other nodes wait for the writes in the pipeline, but not for a dry run.
         self._is_in_pipeline = False
         self._has_leases = False
 
     def begin(self, is_in_pipeline: bool, is_resumed: bool = False) -> None:
-        """The loop begins to run calls. With `is_resumed`, they are the rest of a slow batch."""
+        """Start a time slice.
+
+        If it `is_resumed`, it continues a batch, whose delay adds up. So many calls of 0.1 s are
+        reported like one slow call.
+        """
         store = self._host.store
         can_extend = store.level >= rules.EXTENDED_LEASES
         self._has_leases = can_extend and ttl_pause.has_leases(store.databases)
@@ -185,7 +202,7 @@ class WriteWatch(Watch):
         self.hung = reason
 
     def end(self) -> None:
-        """The loop goes on with its other work."""
+        """End the time slice, and report any delay that the watchdog has not reported."""
         now = self._monotonic()
         with self.lock:
             is_slow = self.report_delay(now) or now - self._began >= BUSY_SECONDS
@@ -196,14 +213,14 @@ class WriteWatch(Watch):
             self._on_slow()
 
     def sample(self, now: float) -> tuple[str, float]:
-        """The time counts from `begin`."""
+        """The running write, or "", and the seconds since its time slice began."""
         return self.command, now - self._began
 
     def report_delay(self, now: float) -> bool:
-        """Say that writes are held up, if a report is due. Returns whether it was.
+        """Send BUSY if writes have been held up for another 0.25 s. Returns whether it was sent.
 
-        Other nodes then neither take over nor time out. Leases get the time back, because their
-        renewals have to wait.
+        Other nodes then neither take over nor time out. The items of `Leases` tables, such as
+        locks, are extended by the same time through the log, because their renewals have to wait.
         """
         waited = now - self._reported_until
         if not self._is_in_pipeline or waited < BUSY_SECONDS:

@@ -1,11 +1,15 @@
-"""Batches of writes on their way through the log.
+"""A batch of writes, while it takes commands and after it was sent.
 
-A batch's `ops` lists the recipients of its answers: a requester for each write, and a
-`PiggybackedRead` for each read between writes. Those reads run only on this node, and are not part
-of the payload.
+The log gets only the encoded writes. Its own node also keeps the batch's `ops`, which say who gets
+each reply. If client A sends `SET a 1` and `GET a`, and client B sends `INCR n`:
 
-A session numbers its batches without gaps. A sent batch is kept until it is applied, even if its
-clients have timed out. So resending all of them in order is always safe, and closes any gap.
+    payload   SET a 1                               INCR n
+    ops       A         PiggybackedRead(A, GET a)   B
+
+The applier walks through both side by side. A sent batch is kept until it is applied, even if its
+clients have timed out, so that resending all of them closes any gap in the session.
+
+Two of the classes are made by functions, which are cheaper than constructors in compiled code.
 """
 
 from __future__ import annotations

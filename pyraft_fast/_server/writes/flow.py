@@ -1,4 +1,14 @@
-"""Flow control for a node's batches: how many may be in flight, and when senders must pause."""
+"""Flow control for a node's batches: how many may be in flight, and when senders must pause.
+
+If clients write faster than the cluster commits, the queues grow until everything in them times
+out. Two limits prevent that:
+
+- The *window* bounds the bytes that are sent and not yet applied. It is a fixed minimum, plus about
+  as much as was applied in the last 50 ms and two round trips. So it grows on a fast or distant
+  link, and shrinks on a slow one.
+- Batches that do not fit wait unsent. When there are too many of those, *back-pressure* stops
+  connections from adding writes.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +22,8 @@ from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.command_stats import Times
 
 UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
-QUEUE_SECONDS: Final = 0.05  # that commands may wait behind those in flight, besides the distance
-TIMED_ONE_IN: Final = 8  # batches; a power of two
+QUEUE_SECONDS: Final = 0.05  # the queueing delay that the window allows
+TIMED_ONE_IN: Final = 8  # one in so many batches is timed; a power of two
 ROUND_TRIP_SECONDS_MAX: Final = 0.5  # a commit that takes longer was held up by more than distance
 
 
@@ -67,7 +77,7 @@ class FlowControl:
         return nbytes <= min(bounds.window_bytes_min + self._credit_bytes, self.bytes_max)
 
     def widen(self, nbytes: int) -> None:
-        """A batch of this size was applied while others were waiting."""
+        """Widen the window by the size of a batch that was applied while others were waiting."""
         self._credit_bytes += nbytes
 
     def period_seconds(self) -> float:
@@ -100,7 +110,7 @@ class FlowControl:
             self._timed_born = born
 
     def note_applied(self, number: int) -> None:
-        """A batch has come back through the log."""
+        """If this is the timed batch, record how long it took, and update the round trip."""
         if number != self._timed_number:
             return
         self._timed_number = 0
@@ -112,10 +122,10 @@ class FlowControl:
             self._has_round_trip = True
 
     def stop_timing(self) -> None:
-        """The timed batch will not come back in the usual way."""
+        """Give up the current measurement, because its batch will not come back as usual."""
         self._timed_number = 0
 
     def measure_anew(self) -> None:
-        """The leader or the link may have changed."""
+        """Let the next measurement replace the round trip, after a change of leader or link."""
         self.stop_timing()
         self._has_round_trip = False

@@ -1,24 +1,31 @@
 """Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
 
-It does not know whether this node leads, because consensus forwards batches itself. A batch with
-calls to machines goes to the leader's `stage` first. So do all batches behind it, or they would
-overtake it. `flow` decides how much may be in flight.
+The proposer does not know whether this node leads, because consensus forwards batches itself. Its
+`router` picks out the batches with calls to machines, which the leader has to execute first.
 
+Reads in a batch
+----------------
+A client that sends `SET a 1` and `GET a` together should not wait for two round trips. So the GET
+*piggybacks* on the batch: it stays out of the log, and runs on this node right after the SET.
+
+Timeouts
+--------
 A client's error depends on whether its batch got a number. If not, the write surely did not happen
 (CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
-the log accepts a session only without gaps.
+the log accepts a session only without gaps. Time limits measure the absence of progress: whenever
+one of our batches is applied, the limits of those behind it begin again.
 
-Time limits measure the absence of progress: whenever one of these batches is applied, the limits of
-those behind it begin again.
-
+Writes from other threads
+-------------------------
 While the program sends one write at a time, the idle proposer is *delegated* to its threads. One of
-them may then send the next batch itself, which saves waking the serving thread. The loop takes the
-proposer back before it touches the session.
+them may then send the next batch itself, which saves waking the serving thread. The loop calls
+`reclaim` before it touches the session again.
 
-A *requester* is a sender that awaits answers. A *session* numbers the batches that are given to one
-consensus process. Nothing is sent before `new_session` and `set_serving(True)`. The caller reports
-batches to `applied` in order, repeats `sweep` while any is pending, and calls `drop_session` before
-it closes consensus.
+The caller's duties
+-------------------
+Nothing is sent before `new_session` and `set_serving(True)`. The caller reports batches to
+`applied` in order, repeats `sweep` while any is pending, and calls `drop_session` before it closes
+consensus.
 """
 
 from __future__ import annotations
@@ -110,7 +117,7 @@ class Proposer:
         self._seen_count = 0
         self._idle_turns = 0
 
-        # On a full node, each batch begins with a mark; see `growth`.
+        # Whether memory is full, and the last batch that has a command to say so.
         self.is_out_of_memory = False
         self._marked_serial = -1
 
@@ -138,6 +145,10 @@ class Proposer:
         self._close_if_full(batch)
 
     def _open_for_writes(self) -> OpenBatch:
+        """Return the open batch. If memory is full, first add a command that says so.
+
+        The other nodes cannot see our memory, and all must treat the scripts behind it alike.
+        """
         batch = self.open
         if self.is_out_of_memory and self._marked_serial != self.serial:
             self._marked_serial = self.serial
@@ -185,9 +196,10 @@ class Proposer:
             self._send_unsent()
 
     def piggybacks_left(self, requester: Requester) -> int:
-        """How many more reads of `requester` may piggyback.
+        """How many more reads of `requester` may piggyback on the open batch.
 
-        Back-pressure cannot delay their answers.
+        They are limited because they run when the batch is applied, even if their client has not
+        read its earlier replies.
         """
         taken = requester.piggybacks if requester.batch_serial == self.serial else 0
         return max(0, bounds.batch_reads_max - taken)  # a transaction may overshoot
@@ -217,6 +229,7 @@ class Proposer:
         """
         if sender.noop_writes:
             self.propose_queued(sender)
+
         try:
             self._add_writes(commands)
         except CommandError:
@@ -224,6 +237,7 @@ class Proposer:
                 raise
             self._close()  # they may fit into one of their own
             self._add_writes(commands)
+
         batch = self.open
         self._enter(sender, batch, 1)
         for command, words in commands:
@@ -258,6 +272,8 @@ class Proposer:
         self._note_calls(batch, target, words)
         batch.ops.append(requester)
         requester.expect(1)
+
+        # The queue can only append, so we rotate it until the new batch is in front.
         self._unsent.append(batch)
         for _ in range(self._unsent.size - 1):
             self._unsent.append(self._unsent.popleft())
@@ -272,7 +288,11 @@ class Proposer:
         self._schedule()
 
     def propose_queued(self, requester: Requester) -> None:
-        """Propose the queued writes that we had hoped to answer without the log, in order."""
+        """Propose the writes that are queued among a requester's reads, in order.
+
+        They were queued there because we expected them to change nothing. Now one of them does, or
+        a real write follows, which must not overtake them. The reads in between piggyback.
+        """
         reads = requester.withdraw_reads()
         while reads.size:
             group, command, words = reads.at(0)
@@ -292,6 +312,7 @@ class Proposer:
                 self.piggyback(requester, command, words)
             else:
                 requester.queue_read(group, command, words)
+
         for group, command, words in reads:
             requester.queue_read(group, command, words)
 
@@ -328,7 +349,10 @@ class Proposer:
             self._loop.call_soon(self.end_turn)
 
     def take_turn(self) -> bool:
-        """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        """Let the caller run `end_turn` itself, which saves a callback on the loop.
+
+        After True, the caller must do so. False means that `end_turn` is scheduled already.
+        """
         self.reclaim()
         is_free = not self._turn_scheduled
         self._turn_scheduled = True
@@ -344,6 +368,8 @@ class Proposer:
         if self._may_grow(batch):
             self._schedule()
             return
+
+        # A batch that cannot be sent stays open for a while, or each turn would queue a tiny one.
         if batch.ops and (self._has_space(batch) or self._time() - batch.born >= GATHER_SECONDS):
             self._close()
         self._send_unsent()
@@ -451,7 +477,7 @@ class Proposer:
         return self._sent.at(0).number if self.router.is_via_leader else 0
 
     def restart_timeouts(self) -> None:
-        """The cluster is at work on what comes before the pending batches."""
+        """Give all pending batches their full time again, because the work ahead of them moves."""
         self.reclaim()
         now = self._time()
         for sent in self._sent:
@@ -527,6 +553,7 @@ class Proposer:
             return False
         payload = commands.take()
         sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [requester], NO_CALLS)
+
         # Create no containers under the lock: a garbage collection could run the program's code.
         if not self._direct_lock.acquire(False):
             return False
@@ -556,12 +583,14 @@ class Proposer:
         batch = self._next_sent()
         if batch.number != number:
             check(False, "batches apply in order", batch.number, number)
+
         self.flow.note_applied(batch.number)
         self._has_progressed = True
         self._has_timed_out = False
         if self._unsent.size or self.flow.is_full or self.open.ops:
             self.flow.widen(batch.nbytes)
             self._schedule()
+
         self.router.batch_applied(number)
         self._was_lone = batch.count == 1 and not batch.needs_leader
         return batch.ops
@@ -609,6 +638,7 @@ class Proposer:
         self.start = 0
         self.serving = False
         self._shortcut = None
+
         sent = self._sent
         self._sent = Queue()
         self.flow.sent_bytes = 0
@@ -636,6 +666,9 @@ class Proposer:
             return
         if has_progressed:
             self.restart_timeouts()
+
+        # Count the batches to fail. From oldest to newest, they are sent, unsent and open. So if a
+        # batch of one kind is late, all of the kinds before it fail too.
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
         is_open_late = bool(self.open.ops) and self.open.born <= oldest
@@ -645,6 +678,7 @@ class Proposer:
             unsent = up_to_last(batch.born <= oldest for batch in self._unsent)
             if not unsent:
                 sent = up_to_last(batch.deadline <= now for batch in self._sent)
+
         self._give_up_sent(sent)
         error = self._unsent_error(self.why_held() if unsent else "")
         for _ in range(unsent):

@@ -1,9 +1,13 @@
-"""Applies each batch exactly once.
+"""Lets each batch take effect once and in order, however often it is in the log.
 
-Every serving process has a session, named by the node's incarnation and a growing start
-number. Its batches are numbered from 1. An entry takes effect only if it continues its session
-without a gap, or begins a newer one. This depends on the log alone, so every node skips the same
-entries, and resending is always safe.
+A session is named by its node's *incarnation*, a random number drawn when the node created its
+files, and a *start* number, which grows with each start of its consensus process. Its batches are
+numbered from 1. An entry takes effect only if it continues its session, or begins a newer one:
+
+    start, batch   4, 1    4, 3   4, 2    4, 2        4, 3    5, 1    4, 4
+    verdict        FRESH   GAP    FRESH   DUPLICATE   FRESH   FRESH   STALE
+
+This depends on the log alone, so every node skips the same entries, and resending is always safe.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ STALE: Final = 3  # of a session that a newer one replaced, or of a removed memb
 
 
 class _Session:
-    """A serving process, and the number of its last batch that was applied."""
+    """A session's start number, and the number of its last batch that was applied."""
 
     def __init__(self, start: int, last: int) -> None:
         self.start = start
@@ -28,7 +32,7 @@ class _Session:
 
 
 class Sessions:
-    """{incarnation: (start, last applied batch)}; part of every snapshot."""
+    """The newest session of each node, by incarnation. They are part of every snapshot."""
 
     def __init__(self) -> None:
         self._known: dict[int, _Session] = {}
@@ -40,6 +44,7 @@ class Sessions:
             return FRESH
         if self._removed and incarnation in self._removed:
             return STALE
+
         known = self._known.get(incarnation)
         if known is not None and start == known.start:
             last = known.last
@@ -47,6 +52,7 @@ class Sessions:
                 known.last = batch
                 return FRESH
             return DUPLICATE if batch <= last else GAP
+
         if known is None or start > known.start:
             if batch == thresholds.first_batch_number:
                 self._known[incarnation] = _Session(start, batch)
@@ -55,7 +61,7 @@ class Sessions:
         return STALE
 
     def judge_all(self, batches: Sequence[Sequence[int]]) -> int:
-        """Classify the batches of a change set, and record them if all are FRESH."""
+        """Record the batches that share one entry if all are FRESH. Otherwise return STALE."""
         before = self.copy()
         for incarnation, start, batch, _ in batches:
             if self.judge(incarnation, start, batch) != FRESH:

@@ -1,1 +1,17 @@
-"""Runs a machine's commands, and turns a write into changes for the log."""
+"""Runs the methods of machines, and turns a write into a result that every node can store.
+
+A machine is a user's class with replicated fields. Its methods are ordinary Python, and need not be
+deterministic. So a write runs on one node, usually the leader, inside a *transaction* that captures
+its changes and stores nothing. The changes and the answer go into the log. A read runs on its
+caller's node. `_server.machine_writes` decides when a write runs, and this package does the work:
+
+    runner       one call: choose the version, parse the arguments, call the method
+    executor     makes a write's result, and later stores it on every node
+    patches      shortens a long value in a result to its difference from the old one
+    raised       carries a write's exception through the log
+    orm          cleans up Django's connections after a command has failed
+    interfaces   the objects of `_versions` that these modules use
+
+Writes run in the serving thread. A read may also run in its caller's thread, under the data lock. A
+method that raises changes nothing, and storing a result never runs the method again.
+"""

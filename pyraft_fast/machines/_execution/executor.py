@@ -1,6 +1,12 @@
 """Runs a machine's write on one node, and stores its result on every node.
 
-Storing a result needs none of the program's code, not even the machine's class.
+A machine keeps its fields in one store and each table in another, and a store's name is its
+*title*. On the leader, earlier writes may not be committed yet. So a call sees each store through
+an *overlay* with those changes in flight, and `run` adds the call's own changes for the next one.
+
+Once a result is committed, `store` writes it through the store's *view*, which also updates the
+indexes and the change feed. That needs none of the program's code, not even the machine's class. So
+a node with an older program can still apply the log.
 """
 
 from __future__ import annotations
@@ -50,14 +56,18 @@ from pyraft_fast.protocol.replies import as_data
 
 # A packed answer has only values that RESP can carry, so only its size could stand in the way.
 SENDABLE_BYTES: Final = 1 << 20
-CAPTURED_CALLS_FIRST: Final = 1 << 62  # a number that the calls on the stage never reach
+CAPTURED_CALLS_FIRST: Final = 1 << 62  # a number that the calls in the pipeline never reach
 
 # Finds the version of a write that is in charge; see `VersionSwitch.find`.
 FindRun: TypeAlias = Callable[[Words], CommandRun]
 
 
 class MachineExecutor(Executor):
-    """See the base class. `find_view` gives the part that stands for a store now, if any."""
+    """The executor of a node that has machines. `Executor` has the contracts of its methods.
+
+    `find_view` returns the active version's view of a store, if this program has one. `get_steps`
+    returns the object that runs migrations, which is built from this executor and so comes later.
+    """
 
     def __init__(
         self,
@@ -145,6 +155,8 @@ class MachineExecutor(Executor):
         find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
         transaction.tracker.begin_machine_write(copied)
         try:
+            # The only call that is no write is the step that switches a machine to its next
+            # version.
             if find is None:
                 answer: object = self._get_steps().compute_switch(words)
             elif self._watches_unknown:
@@ -153,10 +165,12 @@ class MachineExecutor(Executor):
                 answer = find(words).write(None, words)
         finally:
             transaction.tracker.end_machine_write()
+
         if type(answer) is Wait:
             return wait_result(answer)
         if find is not None and not is_small(answer):
             _check_sendable(name, answer)
+
         deltas = []
         for change in changes:
             if find is None:
@@ -194,6 +208,7 @@ class MachineExecutor(Executor):
         return self._has_met_unknown
 
     def _write_tentatively(self, run: CommandRun, words: list[Any]) -> object:
+        """Run a write that a newer node will repeat if it meets fields that we do not know."""
         run.is_tentative = True
         try:
             return run.write(None, words)
@@ -229,14 +244,17 @@ class MachineExecutor(Executor):
                 self._store_through(view, change)
 
     def _store_without_class(self, change: StoreChange) -> None:
+        """Store a change for which this program has no view, through a temporary one."""
         title = change.title
         self._store_through(StoreView(title, self._transaction), change)
         if title.endswith(SPARE):
-            # Until now, the converted values have hidden those that the call wrote.
+            # A migration keeps converted values in a spare store, which hide those of the table
+            # itself. So the table's indexes have to look at these items again.
             for derived in self._transaction.views.get(title.removesuffix(SPARE), ()):
                 derived.update(change.items)
 
     def _store_through(self, view: StoreView, change: StoreChange) -> None:
+        """Load a change into a view, as if a call had just made it there, and commit it."""
         databases = self._transaction.databases
         try:
             if change.is_cleared:
@@ -252,6 +270,7 @@ class MachineExecutor(Executor):
                 view.changes[name] = stored
             if change.deadlines:
                 view.deadlines.update(change.deadlines)
+
             if change.deadlines or view.ends:
                 databases.enter(change.title)  # sets the store's clock to the entry's time
             if databases.is_digesting:
@@ -274,6 +293,8 @@ class MachineExecutor(Executor):
     ) -> object:
         if result.is_wait:
             return self._wait_of(result, words)
+
+        # Remember which writes changed nothing last time. Their next call may be worth a dry run.
         if result.changes:
             if self.idle:
                 self.idle.discard(unpinned(words[0].lower()))
@@ -296,6 +317,7 @@ class MachineExecutor(Executor):
         return as_data(value) if type(value) is dict else value
 
     def _wait_of(self, result: LoggedResult, words: list[Any]) -> Wait:
+        """Rebuild the `Wait` that blocks a caller until one of the items that it needs changes."""
         wait = result.logged_wait()
         find = self.writes.get(unpinned(words[0].lower()))
         room = anything if find is None else partial(self._room, find, words)
@@ -303,7 +325,7 @@ class MachineExecutor(Executor):
         return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), True, room, share)
 
     def _room(self, find: FindRun, words: list[Any], key: object, value: object) -> int:
-        """1 if a blocked write could finish now, or should get an error."""
+        """The number of blocked callers to wake: 1 if the write would now finish or fail."""
         try:
             return int(not isinstance(self.guard.dry_run(find(words).dry_run, words), Wait))
         except Exception:

@@ -1,4 +1,8 @@
-"""What running a command needs from `_versions`, which imports this package."""
+"""The parts of `_versions` that are needed to run a command.
+
+A machine's class can have several versions, and a migration *switches* its state from one to the
+next. `_versions` manages that. It imports this package, so we know its objects only by protocols.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 
 
 class StoredVersion(Protocol):
-    """A `CatalogEntry`."""
+    """A machine's entry in the catalog, the replicated record of all machines' versions."""
 
     @property
     def version(self) -> int:
@@ -33,7 +37,7 @@ class Versions(Protocol):
         """The machine's entry in the catalog."""
 
     def refusal(self, name: str) -> RaftException | None:
-        """Why this node cannot run a command now."""
+        """The error for a command that this node cannot run now, or None if it can."""
 
 
 class SwitchSteps(Protocol):
@@ -45,4 +49,4 @@ class SwitchSteps(Protocol):
     def finish_switch(
         self, words: list[Any], values: Any, store_changes: Callable[[], object]
     ) -> None:
-        """Apply a switch with that result, on every node."""
+        """Apply a switch on every node, with the `values` that `compute_switch` has returned."""

@@ -1,5 +1,8 @@
 """Describes a long value by how it differs from the one that it replaces.
 
+A write that appends one number to a list of 100 kB would otherwise log the whole list. Every node
+has the old value, since a result is stored only in the state that it was computed from.
+
 A patch is a list of pieces. Each is new text, or `[start, end]` for a slice of the old value. When
 1 is appended to the msgpack list [7, 7, ... 7], the patch is a new length, the old items, and 1.
 """
@@ -24,12 +27,15 @@ def make_patch(old: Stored, new: Stored) -> Patch:
     new_at = 0
     skip = 0  # doubles while nothing matches, so that unrelated values cost few searches
     while new_at + skip + ANCHOR_LENGTH <= len(new) and len(pieces) < PIECES_MAX:
+        # Look for a short piece of the new value in the old one: first where it would be if nothing
+        # had moved, and then anywhere behind the last match.
         at = new_at + skip
         anchor = new[at : at + ANCHOR_LENGTH]
         start = old_at + skip if old.startswith(anchor, old_at + skip) else old.find(anchor, old_at)
         if start < 0:
             skip = 2 * skip or 4
             continue
+
         length = _shared_length(old, start, new, at)
         pieces += [new[new_at:at], [start, start + length]]
         old_at = start + length
@@ -39,6 +45,7 @@ def make_patch(old: Stored, new: Stored) -> Patch:
 
 
 def _shared_length(old: Stored, start: int, new: Stored, at: int) -> int:
+    """The length of a common prefix of `old[start:]` and `new[at:]`, not always the longest."""
     if type(old) is bytes:
         return shared_length(old, start, new, at)
     length = 0
@@ -54,7 +61,7 @@ def _shared_length(old: Stored, start: int, new: Stored, at: int) -> int:
 
 
 def apply_patch(old: Stored, pieces: Patch) -> Stored:
-    """The new value."""
+    """Build the new value from the old one and a patch."""
     return old[:0].join(
         [old[piece[0] : piece[1]] if type(piece) is list else piece for piece in pieces]
     )

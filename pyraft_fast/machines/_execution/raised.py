@@ -1,7 +1,12 @@
 """Carries a write's exception through the log, from the node that ran it to its caller's node.
 
-There it is rebuilt from names and plain values, as in `protocol._failures`: its class, its
-attributes, and a cause that shows where it was raised.
+A caller on a follower should be able to write `except OutOfStock as error`, and read `error.item`.
+We never unpickle, so the exception travels as names and plain values (`protocol._failures`). It is
+rebuilt from classes that the process has already imported, without calling their constructors. If
+its class is missing, the nearest base class stands in.
+
+The *line* is the error as a Redis client gets it. It must come out the same on every node, whatever
+else can be rebuilt there, because it is stored as the answer for retries.
 """
 
 from __future__ import annotations
@@ -53,6 +58,7 @@ def pack_error(error: RaftException) -> bytes:
     """Encode the error that a caller is to get."""
     cause = error.__cause__ if type(error) is HandlerError else None
     raised = error if cause is None else cause  # a program's exception may have no truth value
+
     line = "ERR (no text)"
     message = "(no text)"
     details = b""
@@ -66,8 +72,12 @@ def pack_error(error: RaftException) -> bytes:
             reply = line.encode(errors="replace").decode()
             details = msgspec.json.encode(describe(reply, raised, pack_object))
     objects = _pack_objects(raised)
-    if cause is not None:  # a write that comes again finds them here, as on the other nodes
+
+    # This node keeps the original error. A retry must find the same details on it as `unpack_error`
+    # sets on the other nodes.
+    if cause is not None:
         vars(error)["_details"] = shown
+
     sent = Raised(
         line=_bytes(line),
         message=_bytes(message),
@@ -93,13 +103,16 @@ def _pack_objects(raised: BaseException) -> dict[str, tuple[str, str, bytes]]:
 
 
 def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
-    """The error that `pack_error` got. Unless a caller here awaits it, its reply is enough."""
+    """Decode an error. Its class and attributes are rebuilt only if a caller here awaits it."""
     sent = msgspec.msgpack.decode(data, type=Raised)
     line = _text(sent.line)
     message = _text(sent.message)
     details = f"{CODE} {sent.details.decode()}"
     error: Any = TryAgain(message) if sent.is_retryable else ReplyError(line)
-    with contextlib.suppress(Exception):  # a failure on one node only would make the nodes differ
+
+    # If rebuilding fails, the plain error will do. To raise on one node would make the nodes
+    # differ.
+    with contextlib.suppress(Exception):
         read = read_details(ReplyError(details), unpack_object)[1] if is_awaited else None
         raised = read and _rebuild(read, sent)
         if read and sent.is_wrapped:
@@ -113,6 +126,7 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
 
 
 def _rebuild(details: Details, sent: Raised) -> BaseException:
+    """Create the program's exception, with those attributes that this process can decode."""
     kinds = filter(None, (_find_exception(*names) for names in details.classes))
     raised = _new(kinds, details.args)
     for name, (module, qualname, data) in sent.objects.items():
@@ -135,6 +149,7 @@ def _new(kinds: Iterable[type[BaseException]], args: Any) -> BaseException:
 
 
 def _reads_as(error: RaftException, line: str) -> bool:
+    """Whether a rebuilt error gives clients the same line as the original did."""
     try:
         return error.wire() == line
     except Exception:
@@ -151,13 +166,13 @@ def _with_text(error: RaftException, line: str, message: str) -> Any:
 
 
 def pack_object(value: Any) -> list[str]:
-    """An `ObjectCodec` for any value that a machine could return."""
+    """Encode an exception's attribute, such as an enum or a record, as module, class and value."""
     kind: Any = type(value)
     return [kind.__module__, kind.__qualname__, b64encode(_form_of(kind).keep(value)).decode()]
 
 
 def unpack_object(packed: list[str], script: str = "") -> Any:
-    """The reverse. `script` is the module that may stand in for the sender's `__main__`."""
+    """Reverse `pack_object`. `script` is a module that may stand in for the sender's `__main__`."""
     module, qualname, data = packed
     kind = imported_class(module, qualname) or imported_class(script, qualname)
     if kind is None:
@@ -175,7 +190,10 @@ def _find_exception(module: str, qualname: str) -> type[BaseException] | None:
     named = vars(sys.modules[module]).get(qualname) if module in sys.modules else None
     if isinstance(named, type) and issubclass(named, BaseException):
         return named
-    known = subclasses_of(BaseException)  # also those in functions, or in a script by another name
+
+    # The class may be defined inside a function, or in a script that is `__main__` on only one of
+    # the two nodes. Classes with their own `wire` are left out, such as those of `_with_text`.
+    known = subclasses_of(BaseException)
     alike = [cls for cls in known if cls.__qualname__ == qualname and "wire" not in vars(cls)]
     same = [cls for cls in alike if cls.__module__ == module]
     scripts = [cls for cls in alike if "__main__" in (module, cls.__module__)]

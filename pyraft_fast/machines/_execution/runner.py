@@ -1,7 +1,13 @@
-"""Runs a machine's command.
+"""Runs one call to a machine: a write, a read, or a dry run that shows if a write changes anything.
 
-It parses the arguments, calls the method, encodes the answer, and only then stores the changes. An
-exception at any earlier point leaves the state untouched.
+`VersionSwitch` picks the `CommandRun` for the version of the stored state. That parses the
+arguments, calls the method, encodes the answer, and only then commits the changes. An exception at
+any earlier point leaves the state untouched. On the leader, committing only adds the changes to
+`transaction.captured`, for the log.
+
+A method should behave alike in whichever thread it runs. So it gets fresh context variables and
+decimal settings, and does not see the thread's event loop. If it fails for lack of that loop, it is
+run again with the loop, and we log a warning.
 """
 
 from __future__ import annotations
@@ -45,7 +51,12 @@ ArgumentReader: TypeAlias = Callable[[Any, bool], object]
 
 
 class MissingDefaultCheck:
-    """Finds arguments that lack a generated default. `more` is the type of variadic ones."""
+    """Finds record arguments that lack a field with a generated default, such as a `uuid4()`.
+
+    The caller's node fills those in before a write is logged. One can still be missing if a
+    migration has added the field since. `forms` are the parameters' types, and `more` is that of
+    `*args`.
+    """
 
     def __init__(self, forms: Sequence[ValueType], more: ValueType | None) -> None:
         self.forms = list(forms)
@@ -73,14 +84,16 @@ class CommandRun:
     """Runs one version of a machine's command on one node.
 
     An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
-    and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer. `form` is the
-    type of the answers, or None if they are passed on as they are.
+    and `more` parses variadic arguments. `form` is the type of the answers, or None if they are
+    passed on as they are. A method that has to block raises `NothingYet`, which `wait` turns into
+    an answer.
 
-    `own_name` is the pinned name by which callers with the same classes call it. Their reads need
-    not answer with plain data: the node's program gets objects, and others an `Encoded` value.
+    Python callers *pin* a name to their version, as in `orders.get@2`. Those that use `own_name`
+    have the same classes as we do, so a read can give them objects, and not just plain data.
 
     `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
-    machine's catalog entry changes. It returns whether it changed the state for this command.
+    machine's entry changes in the *catalog*, the replicated record of versions. It returns whether
+    it changed the state for this command.
     """
 
     def __init__(
@@ -99,12 +112,16 @@ class CommandRun:
     ) -> None:
         self.transaction = transaction
         self.machine = machine
+
+        # The attributes through which the machine reaches its stored state. If a method replaced
+        # one, later changes would stay on this node, so we check them after each call.
         self.bindings = bindings_of(machine)
         # A read checks only the bindings of fields.
         self.fields = []
         for owner, space, attribute, value in self.bindings:
             if type(value) is Field:
                 self.fields.append((owner, space, attribute, value))
+
         self.name = name
         self.function = function
         self.kinds = list(kinds)
@@ -116,6 +133,7 @@ class CommandRun:
         self.own_name: str | None = None
         self.wait = wait
         self.may_wait = may_wait
+
         self.admit = admit
         self.title = machine.machine_name
         self.catalog = transaction.databases.enter(MACHINES).data
@@ -123,12 +141,15 @@ class CommandRun:
         self.admitted_name: str | None = None
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
+
         # Refuses writes that were prepared before a migration's switch.
         self.screen: MissingDefaultCheck | None = None
         self.is_tentative = False  # newer code runs the write again if it meets unknown fields
         # Whether the last write has met such fields.
         self.has_met_unknown = False
-        self._needs_loop = False  # see `running_loop`
+
+        # Whether the method has asked for the event loop before.
+        self._needs_loop = False
 
     def enter(self, name: str) -> bool:
         """Call `admit`, unless its last verdict still holds."""
@@ -161,6 +182,7 @@ class CommandRun:
         """Call the method, in a context that is the same in every thread."""
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.rules)
+
         loop = loop_or_none()  # as in `running_loop.with_loop`, without its cost
         shown = (loop or running_loop.hidden.loop) if self._needs_loop else None
         try:
@@ -176,9 +198,13 @@ class CommandRun:
         finally:
             if shown is not loop:
                 set_loop(loop)
+
         if not self.transaction.is_write:
             self._check_bindings(self.fields)
-        waited = self.transaction.waited  # an `except` must not store half a write
+
+        # The method may have caught the exception that was to make it wait or try again. We raise
+        # it anyway, or half a write would be stored.
+        waited = self.transaction.waited
         if waited is not None and (
             self.transaction.captured is not None or type(waited) is TryAgain
         ):
@@ -186,7 +212,7 @@ class CommandRun:
         return value
 
     def _call(self, words: Words) -> Any:
-        """Up to three arguments are passed without building a list."""
+        """Call the method with its parsed arguments. Up to three need no list, which is faster."""
         setcontext(self.transaction.copy_decimals())
         traceparent = trace_of(words)
         if traceparent is not None:
@@ -211,6 +237,7 @@ class CommandRun:
             value = self.call(words)
             if not (type(value) is str or value is None):
                 value = self._packed(value) or self.answer(value)
+
             has_changes = transaction.settle()
             if transaction.captured is not None:
                 self._check_bindings(self.bindings)
@@ -226,6 +253,8 @@ class CommandRun:
             transaction.is_open = False  # even if `end` cannot be called, the next command runs
             self.has_met_unknown = transaction.has_unknown
             transaction.end()
+
+        # We get here only if the method has just been granted the event loop.
         return self.write(node, words)
 
     def _packed(self, value: Any) -> PackedAnswer | None:
@@ -306,7 +335,10 @@ class CommandRun:
         return True
 
     def _hand_over(self, form: ValueType, holder: list[Any]) -> Any:
-        """Give a caller in this process the very objects of the answer, if nobody else has them."""
+        """Give a caller in this process an answer's own objects, or a copy if they are shared.
+
+        The answer is the only item of `holder`, so that no variable adds to its reference count.
+        """
         if form.root.fits(holder[0]):
             self.transaction.end()  # this releases the values that the read has fetched
             if form.is_simple:
@@ -373,7 +405,7 @@ class VersionSwitch:
         self._active_entry = entry if self._lineage.entry.version else None
 
     def read(self, words: Words) -> Any:
-        """Run a read, with the guards that its caller needs."""
+        """Run a read under its time limit, and guard a remote caller's against crashes too."""
         run = self.find(words)
         if self._transaction.is_open and self._transaction.in_direct_read():
             return self._read_in_between(run, words)
