@@ -252,6 +252,14 @@ def test_the_rules_know_no_io_clock_or_random_numbers() -> None:
             assert top in {"pyraft_fast", *CORE_STDLIB}, f"{path}:{line}: the core imports {name}"
 
 
+@pytest.mark.parametrize("module", ["pipeline", "entry"])
+def test_the_rules_for_machine_writes_know_no_loop_or_clock(module: str) -> None:
+    path = PACKAGE / "_server" / "machine_writes" / f"{module}.py"
+    packages = {name.split(".")[0] for name, _ in imports(path)}
+    assert packages <= {"__future__", "collections", "math", "msgspec", "pyraft_fast", "typing"}
+    assert not {target for target, _ in arrows(path)} & {"_ipc.system", "_native._system"}
+
+
 def test_consensus_and_shards_take_their_clocks_from_a_system() -> None:
     """A clock that the simulator cannot replace would make its runs differ from each other."""
     paths = [*(PACKAGE / "_consensus").rglob("*.py"), *(PACKAGE / "_server").glob("*/*.py")]

@@ -1,5 +1,3 @@
-cimport cython
-
 from pyraft_fast._commands.state.computed cimport CallGuard, Executor
 from pyraft_fast._native._system cimport CallMark
 from pyraft_fast._server.time_limits.watches cimport ReadWatch, WriteWatch
@@ -8,7 +6,6 @@ cdef object packb, crc32
 cdef unsigned int READ_LIMIT_MS
 
 
-@cython.final
 cdef class CallSupervisor(CallGuard):
     cdef public object suspects, trials, term
     cdef object _host, _settings, _link, _system, _reads, _run_call

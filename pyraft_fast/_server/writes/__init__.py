@@ -10,6 +10,14 @@ tells every node to skip the copy.
 A *requester* is a connection, a transaction or a call from the program. A *session* is the series
 of batches that this node gives to one run of its consensus process.
 
+After a change of leader, the pending batches are sent again. If the consensus process dies, the
+writes that it was given get UNCERTAIN, and a new session begins. Entries that must not wait behind
+clients' writes, such as a repair, belong to no session.
+
+A read that follows its requester's write in the open batch *piggybacks*: it runs when that batch is
+applied. It is linearizable, because the batch is proposed after the read has arrived. A write that
+follows unanswered reads pulls them into the batch, ahead of itself.
+
     propose     fills, sends, resends and times out batches
     batches     the open and the sent form of a batch
     flow        how much may be in flight, and when requesters must pause
