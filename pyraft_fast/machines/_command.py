@@ -1,4 +1,16 @@
-"""Connects one command of a machine, in all of its versions, to the handler table."""
+"""Makes one method of a machine, in all of its versions, look like an ordinary command.
+
+The server knows only handlers: functions of a node and a list of words, with some properties. For a
+method such as `Orders.add`, this module builds that handler and its hooks:
+
+- `prepare` checks a new write's arguments on the caller's node, and fills in generated defaults.
+- `idle` tries a write there, in a *dry run*. One that changes nothing need not enter the log.
+- `waiting` blocks a caller whose method has called `self.wait()`.
+
+During an upgrade, the program has several versions of the class. Each is a *release*, and together
+they are the machine's *lineage*. Python callers *pin* a name to their version, as in
+`orders.add@2`.
+"""
 
 from __future__ import annotations
 
@@ -19,17 +31,14 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
-from pyraft_fast.machines._execution.runner import CommandRun, GapScreen, VersionSwitch
+from pyraft_fast.machines._execution.runner import CommandRun, MissingDefaultCheck, VersionSwitch
 from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
 
 
 class MachineCommand:
-    """One command of a machine on one node, with a `CommandRun` for each version that has it.
-
-    The agreement chooses the version of a write. A read runs in the version of the state.
-    """
+    """One command of a machine on one node, with a `CommandRun` for each version that has it."""
 
     def __init__(self, name: str, lineage: Lineage, executor: MachineExecutor) -> None:
         self._name = name
@@ -44,31 +53,37 @@ class MachineCommand:
         self._newest_version = max(self._methods)
         self.newest = self._methods[self._newest_version]
         self.runs = {version: self._make_run(version) for version in self._methods}
-        self._leasts = {version: method.least for version, method in self._methods.items()}
+        self._arguments_min = {version: method.least for version, method in self._methods.items()}
         self._switch = VersionSwitch(
-            name, lineage, executor, self.runs, self._leasts, self._check_count
+            name, lineage, executor, self.runs, self._arguments_min, self._check_count
         )
 
     def spec(self) -> list[Any]:
-        """Announce a write to the executor, and return the entry for the handler table."""
+        """Register a write with the executor, and return the command's entry for the handler table.
+
+        That has pyraft's form: the handler, its flags, and the least and most arguments.
+        """
         name = self._name
         lineage = self._lineage
         methods = self._methods
         is_write = any(method.is_write for method in methods.values())
+
         if is_write:
-            code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
+            schema_checksum = 1 + checksum(
+                [[at, lineage.releases[at].types[name]] for at in methods]
+            )
             for spelling in self.usual_spellings():
-                self._executor.writes[spelling] = self._switch.find
-                self._executor.codes[spelling] = code
+                self._executor.add_write(spelling, self._switch.find, schema_checksum)
         if any(form.traits.has_secrets for method in methods.values() for form in method.forms):
             self._executor.secrets[name] = self._is_secret
+
         earlier = {version: self._handler(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
             mark(newest, stated=DeclaredVersion(version, earlier))
-        is_open = any(method.more is not None for method in methods.values())
-        most = 0 if is_open else max(method.most for method in methods.values())
-        return [newest, "we" if is_write else "r", min(self._leasts.values()), most]
+        is_variadic = any(method.more is not None for method in methods.values())
+        most = 0 if is_variadic else max(method.most for method in methods.values())
+        return [newest, "we" if is_write else "r", min(self._arguments_min.values()), most]
 
     def usual_spellings(self) -> list[str]:
         """The spellings that are found without being converted. Redis clients send capitals."""
@@ -95,7 +110,11 @@ class MachineCommand:
             raise self._lineage.mismatch(self._name, self._newest_version, version)
 
     def _check_fields(self, version: int, words: Words) -> None:
-        """Raise TryAgain for a record's new field, which a converter that is due would not see."""
+        """Raise TryAgain if an argument has a field that is too new for the active `version`.
+
+        That matters only for records that a coming migration converts. Its converter reads them
+        with the old class, and would lose the field.
+        """
         later = (release for at, release in self._lineage.releases.items() if at > version)
         steps = [step for release in later for step in release.shape.steps.values()]
         converted = {cls for step in steps for cls in step.old.traits.all_classes}
@@ -129,11 +148,11 @@ class MachineCommand:
         if release is lineage.newest:  # the caller expects its own classes
             run.own_name = method.pinned
         if method.is_write and version > 1:
-            run.screen = _screen(method)
+            run.screen = _missing_default_check(method)
         return run
 
     def _reader(self, method: Method, parameter: Parameter) -> Callable[..., Any]:
-        """The parser of an argument while its command runs. A write's were checked before."""
+        """The parser of an argument. For a write it validates nothing, since `prepare` has."""
         if not method.is_write:
             return parameter.read if parameter.intake is None else parameter.intake.accept
         if not parameter.form.has_records:
@@ -141,7 +160,7 @@ class MachineCommand:
         return keeping_unknown(parameter.read, parameter.form, self._transaction.note_unknown)
 
     def _handler(self, version: int) -> Handler:
-        """A plain function, since the handler table reads a command's properties from it."""
+        """Build one version's handler. It is a plain function, so that it can carry properties."""
         method = self._methods[version]
         run = self.runs[version]
         methods = self._methods.values()
@@ -176,19 +195,23 @@ class MachineCommand:
     def _dry_run(self, node: Any, words: Words) -> Any:
         """Try a write on this node. Returns its answer, or NotImplemented if it needs the log.
 
-        Only writes that ask for it are tried. A try counts if it changes nothing and is repeated
-        otherwise, so a raffle with a chance of 1 in 50 would be won once in 2,500 calls.
+        Only writes that ask for it are tried, because a try skews chance. It counts if it changes
+        nothing, and is repeated on the leader otherwise. So a raffle with a chance of 1 in 50 would
+        have to be won twice, which happens once in 2,500 calls.
         """
         run = self._switch.find(words)
         method = self._methods[self._lineage.active]
         is_worth_trying = method.is_idle and self._name in self._executor.idle
         if not (method.waits or is_worth_trying):
             return NotImplemented
+
+        # The method must see its arguments as they would come out of the log.
         try:
             logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
         except CommandError:
             return NotImplemented
-        answer = self._executor.dry_run(run.dry_run, with_words(words, logged))
+
+        answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
         if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
             self._executor.idle.discard(self._name)
         return answer
@@ -214,7 +237,7 @@ class MachineCommand:
             if source_of(words) is PROGRAM:
                 prepare(words)
             else:  # a client takes the call to the next node if a validator hangs on this one
-                self._executor.run_read(check, words)
+                self._executor.guard.run_remote_read(check, words)
 
         def if_needed(words: list[Any]) -> None:
             if preparation.is_needed(words):
@@ -226,12 +249,12 @@ class MachineCommand:
         return if_needed if preparation.has_intakes else None
 
 
-def _screen(method: Method) -> GapScreen | None:
-    """None if no argument of a command has a generated default."""
+def _missing_default_check(method: Method) -> MissingDefaultCheck | None:
+    """Build the check for missing generated defaults, or return None if no argument has any."""
     forms = [parameter.form for parameter in method.parameters]
     more = method.more.form if method.more else None
     is_needed = any(form.has_generated for form in (*forms, more) if form)
-    return GapScreen(forms, more) if is_needed else None
+    return MissingDefaultCheck(forms, more) if is_needed else None
 
 
 def waiting(
@@ -242,10 +265,11 @@ def waiting(
     nothing: NothingYet,
     is_write: bool = False,
 ) -> Wait:
-    """Block the caller until an item that the command looked at changes.
+    """Build the `Wait` that blocks a caller until an item that its command looked at changes.
 
-    Identical writes, and writes in the same line, take turns. Each is tried on this node's data
-    before it goes into the log. A condition of `node.until` has no `executor`.
+    Writes take turns if they are identical, or have named the same `line` to wait in. Each is tried
+    on this node's data before it goes into the log. A condition of `node.until` has no `executor`.
+    Raises CommandError if the command may not wait.
     """
     transaction = run.transaction
     if transaction.looks is None:
@@ -253,31 +277,36 @@ def waiting(
             raise CommandError("a write cannot wait while a timer runs it: set another timer")
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
+
+    # With too many items, we wake on any change of their machines. A migration wakes us too.
     keys = set(transaction.looks)
     if len(keys) > thresholds.awaited_items_max:
         keys = {view.key for view in transaction.parts}
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)
+
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
         keys,
         nothing.seconds,
         run.answer(nothing.otherwise),
         takes=is_write,
-        room=lambda key, value: int(_finds(run, executor, words, is_write)),
+        room=lambda key, value: int(_can_finish(run, executor, words, is_write)),
         share=share,
     )
 
 
-def _finds(run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool) -> bool:
+def _can_finish(
+    run: CommandRun, executor: MachineExecutor | None, words: Words, is_write: bool
+) -> bool:
     """Whether a blocked command could finish now."""
     try:
         if executor is None or (source_of(words) is PROGRAM and not is_write):
             answer = run.read(words)
         elif is_write:
-            answer = executor.dry_run(run.dry_run, words)
+            answer = executor.guard.dry_run(run.dry_run, words)
         else:  # a client takes the call to the next node if it crashes or hangs on this one
-            answer = executor.run_read(run, words)
+            answer = executor.guard.run_remote_read(run, words)
     except Exception:  # wake the caller, so that it gets the error
         return True
     return not isinstance(answer, Wait)

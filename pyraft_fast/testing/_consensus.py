@@ -17,7 +17,7 @@ from random import Random
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb
-from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
+from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch, Ready, RoleStatus
 from pyraft_fast._ipc.readiness import CANDIDACY_PREFIX, KEEP_LEAD, PREFIX
 from pyraft_fast._ipc.system import SEED_BYTES
 from pyraft_fast._native import _entry
@@ -159,14 +159,14 @@ class InMemoryConsensus:
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
         """Commit a batch. The result is False, since no more commands can be added to it."""
-        self.pass_on(Computed(self._number, start, batch, count, 0, payload))
+        self.pass_on(ExecutedBatch(self._number, start, batch, count, 0, payload))
         return False
 
-    def pass_on(self, *batches: Uncomputed | Computed) -> None:
+    def pass_on(self, *batches: BatchToExecute | ExecutedBatch) -> None:
         """Commit batches, or send them to the leader's write pipeline if it has yet to run them."""
         group = self._group
         for batch in batches:
-            if isinstance(batch, Uncomputed):
+            if isinstance(batch, BatchToExecute):
                 self.post(group.members[group.leader].events.compute, batch)
             elif self._number not in group.cut:
                 session = batch.incarnation, batch.start, batch.batch
@@ -203,7 +203,7 @@ class InMemoryConsensus:
         """Return whether the node may go idle, because it has taken all records."""
         return not self._ring
 
-    def digests(self, nid: str, note: bytes) -> None:
+    def send_peer_message(self, nid: str, note: bytes) -> None:
         """Send a message to node `nid`, or to all others if that is "".
 
         Nodes agree on new handlers through these messages. They reach cut nodes too, so that a test
@@ -213,7 +213,7 @@ class InMemoryConsensus:
             return
         for number, member in self._group.members.items():
             if number != self._number and nid in ("", str(number)):
-                self.post(member.events.digests, str(self._number), note)
+                self.post(member.events.peer_message, str(self._number), note)
 
     def request(self, request_id: int, request: ConsensusRequest) -> None:
         """Report the status or transfer the leadership. Changes of membership are refused."""

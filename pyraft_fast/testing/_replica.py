@@ -227,7 +227,7 @@ class InProcessReplica(NodeService):
         )
         shard.applier.incarnation = number
         shard.applier.trace_with(Tracer(node.store, recorder))
-        shard.stage.failure = history.failure
+        shard.machine_writes.report_failures_with(history.failure)
         shard.dispatch_table.wrap_read = partial(history.wrap_read, loop)
 
         # A real node refuses to replay a log through changed code. But a test may well patch a

@@ -85,13 +85,15 @@ LAYERS: dict[str, set[str]] = {
     | {"_legacy"},
 }
 
-# Within these packages, a folder or module imports only those before it.
+# Within these packages, a folder or module imports only those before it. Three modules of
+# `machine_writes` have places of their own, because the proposer and the applier are built on them.
 ORDERS = {
     "machines": "_values _state _indexes _classes _execution _feed _versions",
     "_server": (
         "host callbacks serving_loop deferred_call bounds consensus state link upgrades sharding "
-        "dispatch writes digests reads memory apply snapshots cluster repair stage shard clients "
-        "process"
+        "dispatch machine_writes.routing writes digests reads memory machine_writes.change_set "
+        "machine_writes.apply apply snapshots cluster repair time_limits machine_writes shard "
+        "clients process"
     ),
 }
 
@@ -126,7 +128,8 @@ CORE_STDLIB = {
 }  # fmt: skip
 
 
-ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "stage", "writes"}
+ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "writes"}
+ON_A_SYSTEM |= {"machine_writes", "time_limits"}
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
 
@@ -187,7 +190,8 @@ def test_each_folder_imports_only_those_before_it(package: str) -> None:
 
     def rank(module: str) -> int:
         """Modules that are not listed come last."""
-        name = f"{module}.".split(".")[1]
+        path = module.partition(".")[2]
+        name = path if path in order else path.partition(".")[0]
         return order.index(name) if name in order else len(order)
 
     wrong = [
@@ -246,6 +250,14 @@ def test_the_rules_know_no_io_clock_or_random_numbers() -> None:
         for name, line in imports(path):
             top = name.split(".")[0]
             assert top in {"pyraft_fast", *CORE_STDLIB}, f"{path}:{line}: the core imports {name}"
+
+
+@pytest.mark.parametrize("module", ["pipeline", "entry"])
+def test_the_rules_for_machine_writes_know_no_loop_or_clock(module: str) -> None:
+    path = PACKAGE / "_server" / "machine_writes" / f"{module}.py"
+    packages = {name.split(".")[0] for name, _ in imports(path)}
+    assert packages <= {"__future__", "collections", "math", "msgspec", "pyraft_fast", "typing"}
+    assert not {target for target, _ in arrows(path)} & {"_ipc.system", "_native._system"}
 
 
 def test_consensus_and_shards_take_their_clocks_from_a_system() -> None:

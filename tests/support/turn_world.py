@@ -26,9 +26,10 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.transactions import Transaction, discard
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode, Rounds, read_group
 from pyraft_fast._server.link.members import NOBODY
+from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.writes.propose import Proposer
@@ -156,7 +157,7 @@ class PlayedQueue(ReadQueue):
         return False
 
 
-class Caller(Origin):
+class Caller(Requester):
     """The origin of in-process calls."""
 
     def __init__(self, world: World) -> None:
@@ -221,7 +222,11 @@ class World:
             call_soon_threadsafe=lambda function, *args: function(*args),
         )
         self.proposer = Proposer(
-            loop, self.senders_to_flush, lambda: self.front.resume(), self.noted("arm")
+            loop,
+            self.senders_to_flush,
+            lambda: self.front.resume(),
+            self.noted("arm"),
+            BatchRouter({}, self.noted("to the leader")),
         )
         self.proposer.new_session(START, self)
         self.proposer.flow.sent_max, self.proposer.flow.unsent_max, self.proposer.flow.bytes_max = (
@@ -311,7 +316,7 @@ class World:
 
     def hold(self, receiver: Any, out: bytearray, nbytes: int) -> bool:
         if self.holding and len(self.on_hold) >= ON_HOLD_MAX:
-            receiver.lapse(Uncertain("too much is on hold"))
+            receiver.drop_replies(Uncertain("too much is on hold"))
         elif self.holding:
             self.on_hold.append((receiver, out))
         return self.holding
@@ -384,7 +389,7 @@ class World:
         due, self.due[:] = list(self.due), []
         for function in due:
             function()
-        if self.rounds.open.origins:
+        if self.rounds.open.requesters:
             self.asked.append(self.rounds.open)
             self.rounds.open = self.new_group()
 
@@ -428,7 +433,7 @@ class World:
     def settle(self) -> None:
         senders_to_flush, self.senders_to_flush[:] = list(self.senders_to_flush), []
         for origin in senders_to_flush:
-            origin.settle()
+            origin.flush_replies()
 
     def calls(self, commands: list[Any]) -> None:
         for target, words in commands:
@@ -539,5 +544,5 @@ class World:
             ),
             "open": (proposer.open.born, len(proposer.open.commands), len(proposer.open.ops)),
             "applier": (applier.index, applier.position, applier.commands, applier.log_bytes),
-            "group": (self.rounds.open.count, len(self.rounds.open.origins)),
+            "group": (self.rounds.open.count, len(self.rounds.open.requesters)),
         }

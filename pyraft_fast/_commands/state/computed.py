@@ -1,18 +1,24 @@
-"""Log entries that carry the results of machines' writes, which one node has computed.
+"""The format of log entries that carry the results of machines' writes, and the `Executor`.
 
-Such an entry is a batch as its node sent it, behind one more command: the `ResultHeader`. It
-names the state from which the results were computed, by the entry that led to it. If the machines
-are in another state when the entry is applied, all nodes skip the batch, and it is computed again.
-So it does not matter who computed an entry, or how often.
+One node runs a machine's write, and the others store its result; `_server.machine_writes` explains
+why that is safe. This module has the parts that both `_server` and `machines` need, since neither
+package imports the other.
+
+A *computed* entry is a batch as its node sent it, behind one more command:
+
+    [ResultHeader: id B, base A, results]  [orders.add pen 3]  [SET a 1]  [orders.add ink 1]
+
+It takes effect only if the machines' state has the id A, and then gives the state the id B.
+Otherwise all nodes skip it, and the batch is executed again.
 
 If a batch has nothing but calls, its entry is a *change set*, which further such batches of any
-node may share. The header then lists them, and they take effect together or not at all.
+node may share. Results that are too long for one entry go ahead in PART commands.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias
 
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.results import LoggedResult, Result, StoreChange
@@ -37,8 +43,8 @@ class ResultHeader(NamedTuple):
     id: bytes
     base: bytes = b""  # the id of the state that it was computed from
     term: int = 0  # a new term moves the deadlines in `Leases` tables
-    since_ms: int = 0  # the calls saw items as expired that had ended by then
-    until_ms: int = 0  # an item that they saw ends then, or a caller's time; 0 if neither does
+    since_ms: int = 0  # the entry must not be earlier, or it revives items seen as expired
+    until_ms: int = 0  # it must be earlier than this deadline of an item or a caller, unless 0
     changing: int = 0  # how many calls change something
     parts: int = 0  # earlier commands that hold the beginning of `results`
     results: bytes = b""  # msgpack: the result of each call, by its position in the entry
@@ -46,7 +52,7 @@ class ResultHeader(NamedTuple):
     batches: Sequence[Sequence[int]] = ()
 
     @property
-    def is_returned(self) -> bool:
+    def is_handoff(self) -> bool:
         """Whether the leader leaves a batch to another node. No such entry takes effect.
 
         That is the batch's own node, unless `results` holds a `Delegation`.
@@ -58,20 +64,20 @@ class ResultHeader(NamedTuple):
         return 0 < self.until_ms <= time_ms
 
     def encode(self) -> bytes:
-        """As the beginning of an entry's payload."""
+        """Encode the header as the first command of an entry's payload."""
         fields = self if self.batches else self[:-1]  # as release 0.6 reads it
         return system_command([COMPUTED, *fields])
 
 
 class Delegation(NamedTuple):
-    """A batch that the leader leaves to a node with newer code; see `pipe.Uncomputed`."""
+    """A batch that the leader leaves to node `nid`, with the fields of `pipe.BatchToExecute`."""
 
     nid: str
     incarnation: int
     start: int
     batch: int
     commands: int
-    code: int
+    schema_checksum: int
     payload: bytes
 
 
@@ -92,7 +98,10 @@ def not_executed(words: Words) -> TryAgain:
 
 
 def outdate(store: Store) -> None:
-    """A machine has changed outside a computed entry, so results on their way are wrong now."""
+    """Give the machines' state a new id, so that all results in flight are skipped.
+
+    Call this whenever a machine changes in a way that those results could not foresee.
+    """
     if store.behaviour.computes_writes:
         store.databases.enter(STATE).data[ID] = b"@%d" % store.version
 
@@ -122,23 +131,56 @@ class Interrupted(BaseException):
     """Raised inside a command that has reached its time limit. Programs must not catch it."""
 
 
+class NamedRead(Protocol):
+    """Some of the program's code that stores nothing: a read, or the validators of a write."""
+
+    @property
+    def name(self) -> str:
+        """The name of its command."""
+
+    def read(self, words: Any, /) -> Any:
+        """Run the code for one call."""
+
+
+class CallGuard:
+    """Runs the program's code outside the leader's pipeline.
+
+    This base class only calls that code, as tools do. A node uses `CallSupervisor`, which adds time
+    limits and keeps a call that has crashed one node from crashing the next.
+    """
+
+    def dry_run(self, run: Callable[[Any], Any], words: Any) -> Any:
+        """Try a write with `run(words)`. The result is NotImplemented if it needs the log."""
+        return run(words)
+
+    def run_remote_read(self, run: NamedRead, words: Any) -> Any:
+        """Run a read for another process, which would retry it on the next node."""
+        return run.read(words)
+
+    def run_local_read(self, run: NamedRead, words: Any) -> Any:
+        """Run a read for this process."""
+        return run.read(words)
+
+
 class Executor:
-    """Runs a node's machines for the serving side. This base class has no machines."""
+    """The server's interface to a node's machines. This base class is for a node without any.
+
+    The leader calls `begin`, then `run` for each call, and then `end`; that stores nothing. When
+    the results are committed, every node calls `apply` or `store`, and then asks for the answers.
+    """
 
     def __init__(self) -> None:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.
-        self.codes: dict[str, int] = {}
+        self.schema_checksums: dict[str, int] = {}
         # For each command with secrets among its parameters, whether the word at a position is one.
         self.secrets: dict[str, Callable[[int], bool]] = {}
         self.timer_writes: set[str] = set()  # the hidden ones that run timers
-        self.timer_round = 0  # counts the times that this node has called its due timers as leader
         self.idle: set[str] = set()  # the writes whose last call here changed nothing
-        # Runs a write outside the stage, to see whether it needs the log; see `CallSupervisor`.
-        self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)
-        # Runs a read that a connection has sent, which its client may take from node to node.
-        self.run_read: Callable[[Any, Any], Any] = lambda run, words: run.read(words)
-        # Runs any read under its time limit; see `ReadWatch`.
-        self.watch_read: Callable[[Any, Any], Any] = self.run_read
+        self.guard = CallGuard()
+
+    def guard_with(self, guard: CallGuard) -> None:
+        """Put calls under a shard's time limits. The executor is built before any shard."""
+        self.guard = guard
 
     def is_timer(self, words: list[Any]) -> bool:
         """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""
@@ -159,7 +201,10 @@ class Executor:
         raise NotImplementedError
 
     def watch_unknown(self) -> None:
-        """Until `end`, the caller drops the result of any call that meets unknown fields."""
+        """Until `end`, look out for stored fields that only a newer program knows.
+
+        The caller must drop the result of a call that meets any.
+        """
 
     def has_met_unknown(self) -> bool:
         """Whether a call has fetched or replaced an item with such fields since `watch_unknown`."""
@@ -170,7 +215,11 @@ class Executor:
         raise NotImplementedError
 
     def end(self) -> tuple[bool, int]:
-        """Whether the calls dealt with deadlines, and when an item that they saw ends, or 0."""
+        """Finish the calls, and say for which times their results hold.
+
+        Returns whether they dealt with deadlines, and when the first item that they saw expires, or
+        0.
+        """
         return False, 0
 
     def apply(self, words: list[Any], result: LoggedResult) -> None:
@@ -187,12 +236,12 @@ class Executor:
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         """The answer in a call's result, which may be an error or a `Wait`.
 
         `error` is the call's exception, if it was raised on this node. `is_awaited` says that its
-        caller is here. With `stays_packed`, a value comes as a `PackedAnswer`.
+        caller is here. With `keeps_types`, a value comes as a `PackedAnswer`.
         """
         raise NotImplementedError
 
@@ -201,7 +250,7 @@ class Executor:
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         """Like `answer`, for a call that does not wait."""
         raise NotImplementedError

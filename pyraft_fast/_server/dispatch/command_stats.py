@@ -39,6 +39,8 @@ class Times:
 
     def add(self, took_ns: int, weight: int) -> None:
         """Record a sample that stands for `weight` runs."""
+        # A bucket is chosen by the highest three bits of the duration, and by their place. So 64 to
+        # 79 ns share a bucket, and the next ones begin at 80, 96, 112, 128 and 160.
         power = 0
         while took_ns >> power >= 8:
             power += 1
@@ -49,7 +51,8 @@ class Times:
 
     def ends(self) -> list[tuple[int, int]]:
         """List the upper bound in ns and the cumulative count of each non-empty bucket."""
-        total, found = 0, []
+        total = 0
+        found = []
         for which, count in sorted(self.counts.copy().items()):
             total += count
             power, step = divmod(which - STEPS, STEPS)
@@ -113,8 +116,9 @@ class Stopwatch:
         self.since = 0  # the last tick that was seen
 
     def report(self, slow_ns: int, on_slow: Slow) -> None:
-        """Call `on_slow(took_ns, words, origin)` for each run of at least `slow_ns`."""
-        self.slow_ns, self.on_slow = slow_ns, on_slow
+        """Call `on_slow(took_ns, words, requester)` for each run of at least `slow_ns`."""
+        self.slow_ns = slow_ns
+        self.on_slow = on_slow
         self.is_exact = slow_ns < TICK_NS
 
     def start(self) -> None:
@@ -127,26 +131,29 @@ class Stopwatch:
         stats.rest -= 1
         return monotonic_ns() if is_timed else 0
 
-    def stop(self, stats: CommandStats, began: int, words: Words, origin: object) -> None:
+    def stop(self, stats: CommandStats, began: int, words: Words, requester: object) -> None:
         """The handler has returned. Record its run if that was sampled, or may have been long."""
         now = tick_ns()
         if began or now != self.since:
-            self.end(stats, began, now, words, origin)
+            self.end(stats, began, now, words, requester)
 
-    def run(self, command: Any, subject: object, words: Words, origin: object) -> object:
+    def run(self, command: Any, subject: object, words: Words, requester: object) -> object:
         """Run and time a single handler."""
         stats: CommandStats = command.stats
         self.start()
         began = self.begin(stats)
         value = command.perform(subject, words)
-        self.end(stats, began, tick_ns(), words, origin)
+        self.end(stats, began, tick_ns(), words, requester)
         return value
 
-    def end(self, stats: CommandStats, began: int, now: int, words: Words, origin: object) -> None:
+    def end(
+        self, stats: CommandStats, began: int, now: int, words: Words, requester: object
+    ) -> None:
         """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now
         is_long = took > TICK_NS
+
         if began:
             took = monotonic_ns() - began
             is_one_of_many = stats.times.count >= ALL_TIMED
@@ -156,5 +163,6 @@ class Stopwatch:
             stats.times.add(took, ONE_IN if is_sample else 1)
         elif is_long:
             stats.times.add(took, 1)
+
         if took >= self.slow_ns and self.on_slow is not None:
-            self.on_slow(took, words, origin)
+            self.on_slow(took, words, requester)

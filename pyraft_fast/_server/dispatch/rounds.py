@@ -1,11 +1,19 @@
-"""Groups of reads that share a round of heartbeats, and the levels that can do without one."""
+"""Groups the reads that can share one round.
+
+A linearizable read must see every write that was acknowledged before it arrived. So the node asks
+the leader for its commit index, which the leader confirms with a round of heartbeats (Raft's
+ReadIndex). One round serves all reads that arrived before it was requested, and no later ones.
+
+`Rounds` collects those reads in a `ReadGroup`. A `ReadMode` decides whether a read needs a round at
+all. `reads.queue` requests the rounds, and confirms the groups.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
@@ -14,7 +22,8 @@ from pyraft_fast.read_level import ReadLevel
 class ReadGroup:
     """Reads that share a round. Once it is `confirmed` they run, or fail with `error`.
 
-    `asked_ns` is the steady clock before the request, and `clock_ms` the cluster time in the reply.
+    The reads themselves are queued in their `requesters`. `context` is the number of the request,
+    `asked_ns` the local time before it was sent, and `clock_ms` the cluster's time in the reply.
     """
 
     level: str
@@ -23,29 +32,35 @@ class ReadGroup:
     asked_ns: int
     clock_ms: int
     deadline: float
-    origins: list[Origin]
+    requesters: list[Requester]
     confirmed: bool
     error: RaftException | None
 
-    def confirm(self, senders_to_flush: list[Origin]) -> None:
-        """Wake the origins, so that they run these reads."""
+    def confirm(self, senders_to_flush: list[Requester]) -> None:
+        """Wake the requesters, so that they run these reads."""
         self.confirmed = True
-        for origin in self.origins:
-            if origin.reads.size:
-                origin.wake(senders_to_flush)
-        self.origins.clear()
+        for requester in self.requesters:
+            if requester.reads.size:
+                requester.wake(senders_to_flush)
+        self.requesters.clear()
 
 
 def read_group(level: str, confirmed: bool = False) -> ReadGroup:
     """A group without reads."""
     group = ReadGroup.__new__(ReadGroup)
-    group.level, group.confirmed, group.origins, group.error = level, confirmed, [], None
-    group.context = group.count = group.asked_ns = group.clock_ms = 0
+    group.level = level
+    group.confirmed = confirmed
+    group.requesters = []
+    group.error = None
+    group.context = 0
+    group.count = 0
+    group.asked_ns = 0
+    group.clock_ms = 0
     group.deadline = 0.0
     return group
 
 
-class Barrier(Origin):
+class Barrier(Requester):
     """Waits for a round and reads nothing. `future` gets True, or the error of the round."""
 
     def __init__(self, rounds: Rounds) -> None:
@@ -57,7 +72,7 @@ class Barrier(Origin):
         error = self.reads.at(0)[0].error
         self.future.set(True if error is None else error)
 
-    def lapse(self, error: RaftException) -> None:
+    def drop_replies(self, error: RaftException) -> None:
         self.future.set(error)
 
 
@@ -68,29 +83,30 @@ class Rounds:
         self.open = read_group(name)
         self._begin = begin  # called when the open group gets its first read
 
-    def join(self, origin: Origin) -> ReadGroup:
+    def join(self, requester: Requester) -> ReadGroup:
         """Add a read to the open group, and return that group."""
         group = self.open
-        origins = group.origins
-        if not origins:
+        requesters = group.requesters
+        if not requesters:
             self._begin(group)
-            origins.append(origin)
-        elif origins[-1] is not origin:
-            origins.append(origin)
+            requesters.append(requester)
+        elif requesters[-1] is not requester:
+            requesters.append(requester)
         group.count += 1
         return group
 
     def take(self) -> ReadGroup:
         """Open a new group, and return the previous one."""
-        group, self.open = self.open, read_group(self.open.level)
+        group = self.open
+        self.open = read_group(self.open.level)
         return group
 
 
 class ReadMode:
     """How this node serves the read level that the user `wanted`.
 
-    While `is_current()` is true, reads need no round and join the group `at_once`. It is None if
-    that cannot happen.
+    While `is_current()` is true, as under a lease, reads join the group `at_once`, which is always
+    confirmed. If `is_current` is None, every read needs a round.
     """
 
     def __init__(
@@ -105,9 +121,9 @@ class ReadMode:
         self.at_once = at_once
         self.rounds = rounds
 
-    def join(self, origin: Origin) -> ReadGroup:
-        """The group that a read of `origin` at this moment belongs to."""
+    def join(self, requester: Requester) -> ReadGroup:
+        """The group that a read of `requester` at this moment belongs to."""
         if self.is_current is not None and self.is_current():
             self.at_once.count += 1
             return self.at_once
-        return self.rounds.join(origin)
+        return self.rounds.join(requester)

@@ -38,6 +38,7 @@ from pyraft_fast._server.dispatch.bound_command import system_write
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.machine_writes.timers import TimerDriver
 from pyraft_fast._server.process.groups import GroupReplica
 from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
@@ -45,7 +46,6 @@ from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
 from pyraft_fast._server.process.system import OS, ServingSystem
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._server.stage.timers import TimerDriver
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
 from pyraft_fast.future import Future
 
@@ -88,7 +88,7 @@ class NodeService:
             callbacks,
             loop,
             spawn=spawn,
-            about_connections=connection_commands.COMMANDS,
+            connection_commands=connection_commands.COMMANDS,
             owner=self,
             system=system,
             make_snapshot_writer=system.make_snapshot_writer,
@@ -97,7 +97,7 @@ class NodeService:
         self.link = shard.link
         self.availability = shard.availability
         self.saving = shard.saving
-        self._arm = shard.housekeeping.arm
+        self._arm = shard.housekeeping.sweep_soon
         # A load balancer may take a client's id to another node, where it must mean nobody. So each
         # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
         last_id = system.new_rng().randrange(2**50, 2**52)
@@ -117,6 +117,7 @@ class NodeService:
             shard.versions.machines,
             submit=lambda words, answer: self.call(Call(words, 0, answer)),
             log_time_ms=shard.clocks.now_ms,
+            on_round=shard.pipeline.timer_round_began,
         )
         self.startup_access = StartupAccess(
             host, loop, settings.folder, system.disk, shard, self.readiness

@@ -1,4 +1,11 @@
-"""A shard's timed work: time-outs, background jobs, and what is due every second."""
+"""A shard's timed work: timeouts, background jobs, and the checks of every second.
+
+A timer for each command would be expensive. Instead, a part calls `sweep_soon` when something
+begins to wait. A *sweep* then fails the overdue commands every 50 ms, until nothing is pending.
+
+A command should time out only if the cluster makes no progress. So its time starts again if this
+node was itself held up, as by a slow handler, or is working through a backlog.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +31,9 @@ from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.repair.repair import Repair
 from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast._server.stage.call_supervisor import CallSupervisor
-from pyraft_fast._server.stage.takeover import Takeover
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
+from pyraft_fast._server.time_limits.takeover import Takeover
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._server.writes.propose import Proposer
 
@@ -57,7 +64,7 @@ class TimedParts(Protocol):
 
 
 class Housekeeping:
-    """Tells the parts that time has passed. Loop thread only. `arm` asks for a `sweep`."""
+    """Tells the parts that time has passed. Loop thread only."""
 
     def __init__(
         self,
@@ -66,11 +73,14 @@ class Housekeeping:
         settings: Settings,
         parts: TimedParts,
         repair: Repair,
-        arm: DeferredCall,
+        sweep_soon: DeferredCall,
     ) -> None:
-        self._host, self._loop, self._parts = host, loop, parts
+        self._host = host
+        self._loop = loop
+        self._parts = parts
         self._settings = settings
-        self._repair, self.arm = repair, arm
+        self._repair = repair
+        self.sweep_soon = sweep_soon
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self._swept_index = 0
         self._checks = CheckScheduler(host.store, parts.versions.propose)
@@ -83,14 +93,17 @@ class Housekeeping:
 
     def sweep(self) -> None:
         """Answer overdue commands. It repeats as long as any are pending."""
-        parts, requests, now = self._parts, self._parts.link.requests, self._loop.time()
-        was_held_up = now - self.arm.asked_at >= LATE_SECONDS
+        parts = self._parts
+        requests = self._parts.link.requests
+        now = self._loop.time()
+        was_held_up = now - self.sweep_soon.asked_at >= LATE_SECONDS
         if parts.read_queue.serving and (was_held_up or self._has_backlog()):
             parts.proposer.restart_timeouts()
             parts.read_queue.restart_timeouts()
         self._swept_index = parts.applier.index
+
         # Answers that arrived while the loop was held up may not have been read yet.
-        polled_at = self.arm.asked_at if was_held_up else now
+        polled_at = self.sweep_soon.asked_at if was_held_up else now
         parts.takeover.sweep()
         grace_seconds = self._settings.failover_wait_seconds
         parts.proposer.sweep(now - grace_seconds)
@@ -98,9 +111,10 @@ class Housekeeping:
         requests.sweep(polled_at - grace_seconds)
         parts.reader.sweep(now)
         parts.turn.settle()
+
         held = parts.guard.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
-            self.arm()
+            self.sweep_soon()
 
     def _has_backlog(self) -> bool:
         """Whether the node is applying entries that have waited for it, a link or a disk.
@@ -113,6 +127,7 @@ class Housekeeping:
         return self._parts.clocks.now_ms() - applier.time_ms >= LATE_SECONDS * 1000
 
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
+        """Give each part its regular turn. `peers` has the other nodes' status from consensus."""
         parts = self._parts
         parts.guard.tick()
         self._repair.second_passed()
@@ -131,6 +146,7 @@ class Housekeeping:
         self._schedule_checks()
 
     def _schedule_checks(self) -> None:
+        """Let the nodes compare large values in full from time to time, while all is well."""
         parts = self._parts
         is_current = parts.state.is_whole() and parts.availability.is_current
         is_serving = is_current and parts.proposer.serving and not parts.guard.is_undecided
@@ -138,6 +154,7 @@ class Housekeeping:
         self._checks.second_passed(is_serving, is_leader, parts.clocks.now_ms())
 
     def _run_jobs(self) -> None:
+        """Do one step of the background jobs, such as building an index, and plan the next."""
         with self._host.data_lock:
             if self._host.store.background_jobs.do_some():
                 self._jobs_soon()

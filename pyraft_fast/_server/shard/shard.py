@@ -3,7 +3,7 @@
 A shard has about twenty parts, each with one job. This module only builds them, and tells them of
 rare events. The work for every entry is in `turn`. Clients belong to the `ShardOwner`.
 
-    a write     proposer ─► (stage, for machines) ─► link ─► the consensus process
+    a write     proposer ─► (machine_writes) ─► link ─► the consensus process
     an entry    the ring ─► turn ─► applier ─► the data, and the sender's answer
     a read      read_queue, until the data are current ─► reader
 
@@ -34,11 +34,14 @@ from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, LEVEL_MIN
+from pyraft_fast._commands.state.computed import ResultHeader
 from pyraft_fast._commands.targets import SYSTEM_TARGET
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._legacy.server.versions import ReplayingVersions
+from pyraft_fast._native._entry import Header
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.apply.applier import PIGGYBACKED, Applier, NodeFailure
 from pyraft_fast._server.bounds import SWEEP_SECONDS
@@ -52,10 +55,14 @@ from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.judge import REPORT_PREFIX
 from pyraft_fast._server.digests.outcomes import OutcomeLog
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.link.link import Link, Spawn
+from pyraft_fast._server.machine_writes.apply import ResultApplier
+from pyraft_fast._server.machine_writes.driver import MachineWriteDriver
+from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
+from pyraft_fast._server.machine_writes.routing import BatchRouter, NumberedBatch
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.memory.expiry import Expiry
 from pyraft_fast._server.memory.limit import Memory, MemoryOwner
@@ -67,16 +74,16 @@ from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
-from pyraft_fast._server.stage.call_supervisor import CallSupervisor
-from pyraft_fast._server.stage.stage import Stage
-from pyraft_fast._server.stage.takeover import Takeover
-from pyraft_fast._server.stage.watchdog import Watchdog
-from pyraft_fast._server.stage.watches import ReadWatch, WriteWatch
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
+from pyraft_fast._server.time_limits.takeover import Takeover
+from pyraft_fast._server.time_limits.watchdog import Watchdog
+from pyraft_fast._server.time_limits.watches import ReadWatch, WriteWatch
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._server.writes.sessions import Sessions
 from pyraft_fast.errors import RaftException, Uncertain
 
 logger = get_logger(__name__)
@@ -114,7 +121,7 @@ class Shard:
         callbacks: Callbacks,
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
-        about_connections: Commands,
+        connection_commands: Commands,
         owner: ShardOwner,
         system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],
@@ -126,21 +133,30 @@ class Shard:
         self.started_ms = system.wall_ms()
         host.command_gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
+
         # A part calls this when something begins to wait, so that its timeout will be checked.
-        arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
-        self.senders_to_flush: list[Origin] = []
+        sweep_soon = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
+        self.senders_to_flush: list[Requester] = []
         state = self.state = ShardState(host)
-        link = self.link = Link(loop, spawn, state, arm)
+        link = self.link = Link(loop, spawn, state, sweep_soon)
+
+        # The meaning of commands
         self.versions: Versions = ReplayingVersions(
             host, loop, self._version_owner(system), settings.folder, system.disk
         )
         versions = self.versions
-        versions.accepts_changes, versions.databases = settings.accept_changes, settings.databases
+        versions.accepts_changes = settings.accept_changes
+        versions.databases = settings.databases
         self.stall = ApplyStall(
             loop, state, versions, self._go_on, lambda error: self._repair.reload.poll(error)
         )
-        self.dispatch_table = DispatchTable(host, versions, about_connections)
-        self.proposer = Proposer(loop, self.senders_to_flush, owner.resume, arm)
+        self.dispatch_table = DispatchTable(
+            host, versions, connection_commands, self._answer_machine_write
+        )
+
+        # Writes, the checks on their results, and reads
+        router = BatchRouter(versions.executor.schema_checksums, self._send_to_leader)
+        self.proposer = Proposer(loop, self.senders_to_flush, owner.resume, sweep_soon, router)
         self.guard = Guard(
             host,
             loop,
@@ -148,7 +164,7 @@ class Shard:
             system.disk,
             link,
             state,
-            arm,
+            sweep_soon,
             on_wrong=self._halt,
             on_hold_changed=self._update_loading,
             on_difference=lambda: self._repair.differs(),
@@ -156,11 +172,19 @@ class Shard:
         self.outcomes = OutcomeLog(
             host, loop, settings, versions, self.stall, system.disk, system.module_checksums
         )
-        self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, arm, system)
-        stopwatch, holder = self.dispatch_table.stopwatch, self.guard.holder
+        self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, sweep_soon, system)
+        stopwatch = self.dispatch_table.stopwatch
+        holder = self.guard.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
+
+        # Applying the log, and snapshots
+        sessions = Sessions()
+        self.pipeline = MachineWritePipeline(sessions)
+        results = ResultApplier(
+            store, versions.executor, sessions, self.pipeline.errors_of, self._entry_skipped
+        )
         self.applier = Applier(
             host,
             self.dispatch_table,
@@ -172,6 +196,7 @@ class Shard:
             foreign=versions.foreign,
             has_others=lambda: versions.has_others,
             system=system,
+            results=results,
         )
         self.saving = SnapshotScheduler(
             loop,
@@ -188,6 +213,8 @@ class Shard:
         self.loader = SnapshotLoader(
             loop, self.applier, state, system, self._load_began, self._load_ended
         )
+
+        # The node's place in the cluster
         self.events = Events(host, callbacks, system)
         self.roles = Roles(self.applier, self._role_changed)
         self.clocks = Clocks(host, loop, link, versions, self._update_serving, system)
@@ -201,34 +228,29 @@ class Shard:
             self.guard,
             self.stall,
             self.reader,
-            arm,
+            sweep_soon,
             owner,
-            on_update=lambda: self.stage.wake(),
+            on_update=lambda: self.machine_writes.wake(),
         )
         self._repair = Repair(host, loop, settings, self)
-        self.watchdog = self._make_watchdog(settings, system)
-        self.supervisor = CallSupervisor(
-            host,
-            settings,
-            versions.executor,
-            link,
-            self.watchdog,
-            lambda: self.roles.reported.term,
-            system,
-        )
-        self.stage = Stage(
+
+        # The writes of machines, and their time limits
+        self.supervisor, self.watchdog = self._make_time_limits(settings, system)
+        self.machine_writes = MachineWriteDriver(
             host,
             loop,
+            system,
+            state,
+            self.pipeline,
+            self.proposer,
             self.applier,
             self.reader,
-            self.dispatch_table.failures,
-            state,
-            self.availability,
-            self.clocks,
             self.supervisor,
             versions.rollout,
-            drain_soon=self.resume_log,
-            system=system,
+            make_failure=self.dispatch_table.make_failure,
+            may_execute=self.availability.may_compute,
+            log_time_ms=self.clocks.now_ms,
+            apply_soon=self.resume_log,
         )
         self.takeover = Takeover(
             host,
@@ -237,18 +259,46 @@ class Shard:
             self.roles,
             self.availability,
             self.events,
-            on_busy=self.stage.handoff.extend_pause,
+            on_busy=self.machine_writes.handoff.extend_pause,
             catch_up=self.reader.catch_up,
         )
+
+        # These drive all the others.
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
-        self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, arm)
+        self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, sweep_soon)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
 
-    def _make_watchdog(self, settings: Settings, system: System) -> Watchdog:
-        writes = WriteWatch(self._host, self.link, system, self.proposer.stage_is_busy)
-        reads = ReadWatch(settings, self.versions.executor, self.runs_replicated)
-        return Watchdog(self._host, settings, system, writes, reads)
+    def _make_time_limits(
+        self, settings: Settings, system: System
+    ) -> tuple[CallSupervisor, Watchdog]:
+        host = self._host
+        executor = self.versions.executor
+        writes = WriteWatch(host, self.link, system, self.proposer.pipeline_is_busy)
+        reads = ReadWatch(settings, executor, self.runs_replicated)
+        supervisor = CallSupervisor(
+            host,
+            settings,
+            executor,
+            self.link,
+            writes,
+            reads,
+            lambda: self.roles.reported.term,
+            system,
+        )
+        executor.guard_with(supervisor)
+        return supervisor, Watchdog(host, settings, system, writes, reads, supervisor.clear_mark)
+
+    # The ways from earlier parts to later ones
+
+    def _send_to_leader(self, start: int, batch: NumberedBatch) -> None:
+        self.machine_writes.send_to_leader(start, batch)
+
+    def _answer_machine_write(self, node: object, words: Words) -> object:
+        return self.applier.answer_machine_write(words)
+
+    def _entry_skipped(self, head: Header, header: ResultHeader | None) -> None:
+        self.machine_writes.entry_skipped(head, header)
 
     def runs_replicated(self) -> bool:
         """Whether a replicated command is running, rather than a read on this node alone."""
@@ -281,7 +331,11 @@ class Shard:
         self.turn.drain_soon()
 
     def _write_ahead(self, words: list[object]) -> None:
-        """Propose a system command. Clients' writes must not hold up the one that they wait for."""
+        """Propose one of the node's own commands, ahead of the clients' unsent writes.
+
+        While the proposer is holding all writes until this very command is applied, the command has
+        to bypass it.
+        """
         is_urgent = self.guard.is_undecided and words[0] in AGREEMENT_ENTRIES
         if self._host.store.level < LEVEL_MIN or is_urgent:
             self.link.propose_control(words)
@@ -289,6 +343,7 @@ class Shard:
             self.proposer.write_ahead(words, SYSTEM_TARGET)
 
     def _agreed(self) -> None:
+        """React to a new agreement on what commands mean, which may release held writes."""
         self.clocks.agreed()
         if self._host.store.level >= LEVEL_MIN and not self.proposer.serving:  # writes may wait
             self._loop.call_soon(self._level_rose)
@@ -296,6 +351,8 @@ class Shard:
     def _level_rose(self) -> None:
         self.availability.update_serving()
         self._owner.role_changed()
+
+    # For the owner
 
     @property
     def role(self) -> RoleStatus:
@@ -317,7 +374,7 @@ class Shard:
         self.read_queue.reset_stats()
         self.dispatch_table.reset_stats()
         self.dispatch_table.failures.clear()
-        self.stage.times.clear()
+        self.machine_writes.times.clear()
         self.proposer.refused.reset()
         self.proposer.flow.commits.reset()
         self.events.callbacks.failures = 0
@@ -334,25 +391,28 @@ class Shard:
             fatal=lambda status, text: self.state.fail(text, status),
             records=self.turn.drain,
             ended=self._ended,
-            digests=self._receive,
+            peer_message=self._receive,
             snapshot=self.saving.ask,
-            compute=self.stage.add,
+            compute=self.machine_writes.batch_arrived,
         )
         self.link.begin(events)
 
     def _ready(self, ready: Ready) -> None:
         """Consensus has opened its log. Begin a session of writes, and bring the data up to it."""
-        consensus, self.link.cluster = self.link.process, ready.cluster
+        consensus = self.link.process
+        self.link.cluster = ready.cluster
         if ready.cluster:
             self.versions.begin(ready.cluster)
         self.applier.incarnation = ready.incarnation
         if self.guard.track.every:
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
             self.applier.check_with(self.outcomes)
+
         self.turn.consensus_started()
         self.saving.known(ready.snapshot_index)
         shortcut = None if consensus is None else consensus.shortcut
         self.proposer.new_session(ready.start, consensus, shortcut)
+
         if ready.snapshot_path and ready.snapshot_index > self.applier.index:
             self.loader.load(ready.snapshot_path, consensus)
         else:
@@ -368,7 +428,7 @@ class Shard:
             self._owner.open()
 
     def _role(self, now: RoleStatus) -> None:
-        self.stage.lead(now.role == "leader")
+        self.machine_writes.role_reported(now.role == "leader")
         self.roles.report(now)
 
     def _role_changed(self, before: RoleStatus, now: RoleStatus) -> None:
@@ -382,6 +442,7 @@ class Shard:
         self.availability.role_changed()
         self.expiry.lead(leads)
         self.memory.lead(leads, now.leader_nid)
+
         self._owner.role_changed()
         self.events.role_changed(before, now, now is reported)
         if before.serving and not now.serving:
@@ -389,7 +450,8 @@ class Shard:
         self.turn.settle_soon()
 
     def _resend(self) -> None:
-        self.stage.resend()
+        """Repeat everything that consensus may have lost in a change of leader or link."""
+        self.machine_writes.resend()
         self.proposer.resend()
         self.read_queue.ask_again()
 
@@ -404,9 +466,11 @@ class Shard:
 
     def _ended(self, how: str) -> None:
         """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""
-        consensus, self.state.consensus = self.state.consensus, None
+        consensus = self.state.consensus
+        self.state.consensus = None
         if consensus is None:
             return
+
         self.turn.drain_rest(consensus)
         self.turn.forget()
         self.proposer.drop_session()  # first, or another thread might use a closed descriptor
@@ -414,6 +478,7 @@ class Shard:
         consensus.close()
         self.link.requests.drop()
         self.read_queue.hold()
+
         if self.state.is_stopping:
             self._owner.ended()
             return
@@ -421,6 +486,7 @@ class Shard:
         self.settle()
         if self.state.has_failed:
             return
+
         text = self.link.restarts.ended(how)
         if text is not None:
             self.state.fail(text, 1)
@@ -515,14 +581,15 @@ class Shard:
         self.stall.end()
         self.versions.lead(False, False)
         self.memory.stop()
-        self.housekeeping.arm.cancel()
+        self.housekeeping.sweep_soon.cancel()
         self.saving.stop()
         self.outcomes.close()
         self.supervisor.close()
         self.link.requests.drop()
         self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
         self.turn.forget()
-        consensus, self.state.consensus = self.state.consensus, None
+        consensus = self.state.consensus
+        self.state.consensus = None
         if consensus is not None:
             consensus.kill()
             consensus.close()

@@ -1,19 +1,19 @@
 cimport cython
 
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
-from pyraft_fast._server.dispatch.origin cimport Origin
-from pyraft_fast._server.writes.calls cimport CallTally
+from pyraft_fast._server.dispatch.requester cimport Requester
+from pyraft_fast._server.machine_writes.routing cimport CallTally
 
 
 @cython.final
 cdef class PiggybackedRead:
-    cdef readonly Origin origin
+    cdef readonly Requester requester
     cdef readonly BoundCommand command
     cdef readonly object words
 
 
 @cython.locals(read=PiggybackedRead)
-cpdef PiggybackedRead piggybacked_read(Origin origin, BoundCommand command, words)
+cpdef PiggybackedRead piggybacked_read(Requester requester, BoundCommand command, words)
 
 
 cdef class OpenBatch(CallTally):
@@ -21,14 +21,14 @@ cdef class OpenBatch(CallTally):
     cdef public list ops
     cdef public Py_ssize_t nbytes
     cdef public double born
-    cdef public dict traces
 
     cdef reset(self)
 
 
 @cython.final
 cdef class SentBatch:
-    cdef public long long code
+    cdef readonly long long schema_checksum
+    cdef readonly bint needs_leader, has_calls
     cdef public unsigned long long number
     cdef public Py_ssize_t count
     cdef public Py_ssize_t nbytes
@@ -42,5 +42,6 @@ cdef class SentBatch:
 
 @cython.locals(sent=SentBatch)
 cpdef SentBatch sent_batch(
-    unsigned long long number, double deadline, Py_ssize_t count, bytes payload, list ops
+    unsigned long long number, double deadline, Py_ssize_t count, bytes payload, list ops,
+    CallTally calls
 )

@@ -1,11 +1,15 @@
-"""Batches of writes on their way through the log.
+"""A batch of writes, while it takes commands and after it was sent.
 
-A batch's `ops` lists the recipients of its answers: an origin for each write, and a
-`PiggybackedRead` for each read between writes. Those reads run only on this node, and are not part
-of the payload.
+The log gets only the encoded writes. Its own node also keeps the batch's `ops`, which say who gets
+each reply. If client A sends `SET a 1` and `GET a`, and client B sends `INCR n`:
 
-A session numbers its batches without gaps. A sent batch is kept until it is applied, even if its
-clients have timed out. So resending all of them in order is always safe, and closes any gap.
+    payload   SET a 1                               INCR n
+    ops       A         PiggybackedRead(A, GET a)   B
+
+The applier walks through both side by side. A sent batch is kept until it is applied, even if its
+clients have timed out, so that resending all of them closes any gap in the session.
+
+Two of the classes are made by functions, which are cheaper than constructors in compiled code.
 """
 
 from __future__ import annotations
@@ -13,28 +17,30 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from pyraft_fast._commands.words import Words
-from pyraft_fast._native._entry import Batch
+from pyraft_fast._native._entry import Batch, packb
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.dispatch.origin import Origin
-from pyraft_fast._server.writes.calls import CallTally
+from pyraft_fast._server.dispatch.requester import Requester
+from pyraft_fast._server.machine_writes.routing import CallTally
 
 
 class PiggybackedRead:
     """A read that is executed between the commands of a batch."""
 
-    origin: Origin
+    requester: Requester
     command: BoundCommand
     words: Words
 
 
-def piggybacked_read(origin: Origin, command: BoundCommand, words: Words) -> PiggybackedRead:
-    """A read whose answer goes to `origin`."""
+def piggybacked_read(requester: Requester, command: BoundCommand, words: Words) -> PiggybackedRead:
+    """A read whose answer goes to `requester`."""
     read = PiggybackedRead.__new__(PiggybackedRead)
-    read.origin, read.command, read.words = origin, command, words
+    read.requester = requester
+    read.command = command
+    read.words = words
     return read
 
 
-Ops: TypeAlias = "list[Origin | PiggybackedRead]"
+Ops: TypeAlias = "list[Requester | PiggybackedRead]"
 
 
 class OpenBatch(CallTally):
@@ -50,7 +56,6 @@ class OpenBatch(CallTally):
         self.ops: Ops = []
         self.nbytes = 0  # of the commands
         self.born = 0.0
-        self.traces: dict[int, str] | None = None  # the `traceparent` of calls, by position
         self.clear_tally()
 
 
@@ -60,11 +65,15 @@ class SentBatch:
     number: int
     deadline: float
     count: int
-    code: int  # as in `OpenBatch`
     nbytes: int  # of the payload
     ops: Ops | None
     parts: list[bytes]  # of the payload
-    traces: bytes  # see `pipe.Uncomputed`
+
+    # These are copied from its `CallTally`, for the leader.
+    needs_leader: bool
+    has_calls: bool
+    schema_checksum: int
+    traces: bytes
 
     def add(self, count: int, payload: bytes, ops: Ops) -> None:
         """Record more commands that were sent as part of this batch."""
@@ -75,15 +84,29 @@ class SentBatch:
             self.ops += ops
 
     @property
+    def has_timed_out(self) -> bool:
+        return self.ops is None
+
+    @property
     def payload(self) -> bytes:
         """All commands, encoded."""
         return self.parts[0] if len(self.parts) == 1 else b"".join(self.parts)
 
 
-def sent_batch(number: int, deadline: float, count: int, payload: bytes, ops: Ops) -> SentBatch:
+def sent_batch(
+    number: int, deadline: float, count: int, payload: bytes, ops: Ops, calls: CallTally
+) -> SentBatch:
     """A batch as it is first sent. It takes over `ops`."""
     sent = SentBatch.__new__(SentBatch)
-    sent.number, sent.deadline, sent.count, sent.code = number, deadline, count, 0
-    sent.nbytes, sent.parts, sent.ops = len(payload), [payload], ops
-    sent.traces = b""
+    sent.number = number
+    sent.deadline = deadline
+    sent.count = count
+    sent.nbytes = len(payload)
+    sent.parts = [payload]
+    sent.ops = ops
+
+    sent.needs_leader = calls.needs_leader()
+    sent.has_calls = calls.call_count > 0
+    sent.schema_checksum = calls.schema_checksum
+    sent.traces = packb(calls.traces) if calls.traces else b""
     return sent

@@ -1,24 +1,31 @@
 """Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
 
-It does not know whether this node leads, because consensus forwards batches itself. A batch with
-calls to machines goes to the leader's `stage` first. So do all batches behind it, or they would
-overtake it. `flow` decides how much may be in flight.
+The proposer does not know whether this node leads, because consensus forwards batches itself. Its
+`router` picks out the batches with calls to machines, which the leader has to execute first.
 
+Reads in a batch
+----------------
+A client that sends `SET a 1` and `GET a` together should not wait for two round trips. So the GET
+*piggybacks* on the batch: it stays out of the log, and runs on this node right after the SET.
+
+Timeouts
+--------
 A client's error depends on whether its batch got a number. If not, the write surely did not happen
 (CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
-the log accepts a session only without gaps.
+the log accepts a session only without gaps. Time limits measure the absence of progress: whenever
+one of our batches is applied, the limits of those behind it begin again.
 
-Time limits measure the absence of progress: whenever one of these batches is applied, the limits of
-those behind it begin again.
-
+Writes from other threads
+-------------------------
 While the program sends one write at a time, the idle proposer is *delegated* to its threads. One of
-them may then send the next batch itself, which saves waking the serving thread. The loop takes the
-proposer back before it touches the session.
+them may then send the next batch itself, which saves waking the serving thread. The loop calls
+`reclaim` before it touches the session again.
 
-An *origin* is a sender that awaits answers. A *session* numbers the batches that are given to one
-consensus process. Nothing is sent before `new_session` and `set_serving(True)`. The caller reports
-batches to `applied` in order, repeats `sweep` while any is pending, and calls `drop_session` before
-it closes consensus.
+The caller's duties
+-------------------
+Nothing is sent before `new_session` and `set_serving(True)`. The caller reports batches to
+`applied` in order, repeats `sweep` while any is pending, and calls `drop_session` before it closes
+consensus.
 """
 
 from __future__ import annotations
@@ -27,9 +34,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterable
 from itertools import islice
-from typing import Any, Final, TypeAlias
-
-from msgspec import Struct
+from typing import Any, Final
 
 from pyraft_fast._base.limits import (
     ANSWER_SECONDS_MAX,
@@ -37,19 +42,18 @@ from pyraft_fast._base.limits import (
 )
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
-from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.words import Words
-from pyraft_fast._ipc.pipe import Uncomputed
-from pyraft_fast._native._entry import Batch, add_command, packb
+from pyraft_fast._native._entry import Batch, add_command
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.bounds import ANSWER_SECONDS, bounds
 from pyraft_fast._server.consensus import ProposalSink, Shortcut
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
-from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadGroup
+from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.writes.batches import (
     OpenBatch,
     Ops,
@@ -63,32 +67,9 @@ from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgai
 
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
-STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
+IDLE_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
 GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
-# A batch has few calls to machines, since all run again if an item that they saw expires.
-BATCH_CALLS_MAX: Final = 64
-
-NO_CALLS_CODE: Final = 1  # for a batch that passes the stage only to keep its place
-
-
-class StageRequest(Struct, frozen=True):
-    """The contents of a batch for the stage. `Uncomputed` explains the fields."""
-
-    count: int
-    code: int
-    payload: bytes
-    traces: bytes
-
-    def as_batch(self, incarnation: int, start: int, number: int) -> Uncomputed:
-        """These contents as the batch `number` of a node's session."""
-        return Uncomputed(
-            incarnation, start, number, self.count, self.code, self.payload, self.traces
-        )
-
-
-EMPTY_REQUEST: Final = StageRequest(count=0, code=NO_CALLS_CODE, payload=b"", traces=b"")
-# Takes the session's start, the batch's number and its contents.
-SendToStage: TypeAlias = Callable[[int, int, StageRequest], None]
+NO_CALLS: Final = OpenBatch(0.0)  # the tally of a write that another thread sends
 
 
 def timeout_clock(now: float, serving: bool) -> float:
@@ -102,14 +83,16 @@ class Proposer:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        senders_to_flush: list[Origin],
+        senders_to_flush: list[Requester],
         resume: Callable[[], None],
-        arm: Callable[[], None],
+        sweep_soon: Callable[[], None],
+        router: BatchRouter,
     ) -> None:
         self._loop = loop
         self._time = loop.time
-        self._arm = arm  # schedules `sweep`
+        self._sweep_soon = sweep_soon
         self.senders_to_flush = senders_to_flush
+        self.router = router
         self.flow = FlowControl(loop.time, resume)
         self.refused = CommandStats()  # writes that failed without reaching their handler
         self.added_bytes = 0  # the size of all writes so far
@@ -131,10 +114,10 @@ class Proposer:
         self._growing: SentBatch | None = None  # the last sent batch, while it can grow
         self._turn_scheduled = False
         # The commands in the open batch when it was last left open, and the turns without new ones.
-        self._seen = 0
-        self._still = 0
+        self._seen_count = 0
+        self._idle_turns = 0
 
-        # On a full node, each batch begins with a mark; see `growth`.
+        # Whether memory is full, and the last batch that has a command to say so.
         self.is_out_of_memory = False
         self._marked_serial = -1
 
@@ -148,36 +131,28 @@ class Proposer:
         self._was_lone = False  # the batch that was applied last had a single command
         self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
 
-        # Calls to machines
-        self._stage: SendToStage | None = None
-        self._codes: dict[str, int] = {}  # see `Executor.codes`
-        self._staged_number = 0  # the newest pending batch that needs the stage
-        self._returned_number = 0  # the newest batch that this node had to compute itself
-
-    def use_stage(self, send: SendToStage, codes: dict[str, int]) -> None:
-        """Send batches with any of these writes through `Stage.send`."""
-        self._stage = send
-        self._codes = codes
-
     # Adding commands
 
-    def write(self, origin: Origin, words: Words, target: int) -> None:
+    def write(self, requester: Requester, words: Words, target: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
-        if origin.noop_writes:
-            self.propose_queued(origin)
+        if requester.noop_writes:
+            self.propose_queued(requester)
         batch = self._open_for_writes()
         self._grown_to(batch, add_command(batch.commands, words, target))
-        self._enter(origin, batch, 1)
-        batch.ops.append(origin)
-        if self._codes:
-            self._note_calls(batch, target, words)
-        self._close_full(batch)
+        self._enter(requester, batch, 1)
+        batch.ops.append(requester)
+        self._note_calls(batch, target, words)
+        self._close_if_full(batch)
 
     def _open_for_writes(self) -> OpenBatch:
+        """Return the open batch. If memory is full, first add a command that says so.
+
+        The other nodes cannot see our memory, and all must treat the scripts behind it alike.
+        """
         batch = self.open
         if self.is_out_of_memory and self._marked_serial != self.serial:
             self._marked_serial = self.serial
-            nobody = Origin()
+            nobody = Requester()
             self._grown_to(batch, add_command(batch.commands, [MEMORY_IS_FULL], SYSTEM_TARGET))
             self._enter(nobody, batch, 1)
             batch.ops.append(nobody)
@@ -189,70 +164,72 @@ class Proposer:
 
     def is_intact(self) -> bool:
         """False if `write` was cut short. Later answers would go to the wrong clients."""
-        origins = [op for op in self.open.ops if isinstance(op, Origin)]
-        return len(origins) == len(self.open.commands)
+        requesters = [op for op in self.open.ops if isinstance(op, Requester)]
+        return len(requesters) == len(self.open.commands)
 
     def _note_calls(self, batch: OpenBatch, target: int, words: Words) -> None:
-        """Record what a command needs from the stage."""
-        name = words[0]
-        if "." in name or target == SYSTEM_TARGET:
-            batch.tally(target, words, self._codes, None, 0)
-            if batch.has_watched_call:
-                batch.calls += BATCH_CALLS_MAX  # a watched call has to end its batch
-            traceparent = trace_of(words)
-            if traceparent is not None:
-                batch.traces = batch.traces or {}
-                batch.traces[len(batch.commands) - 1] = traceparent
+        """Show the router a command that has just been added to `batch`."""
+        traceparent = self.router.command_added(batch, target, words)
+        if traceparent is not None:
+            batch.add_trace(len(batch.commands) - 1, traceparent)
 
-    def follow(self, origin: Origin) -> None:
-        """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
-        if not origin.reads.size:
-            self._enter(origin, self.open, 0)
+    def follow(self, requester: Requester) -> None:
+        """Let a requester's next read piggyback, so that it sees all writes proposed here."""
+        if not requester.reads.size:
+            self._enter(requester, self.open, 0)
 
-    def _enter(self, origin: Origin, batch: OpenBatch, writes: int) -> None:
-        """Join the open batch, and bring along the reads that `origin` sent earlier."""
+    def _enter(self, requester: Requester, batch: OpenBatch, writes: int) -> None:
+        """Join the open batch, and bring along the reads that `requester` sent earlier."""
         if not batch.ops:
             self._first(batch)
-        origin.wrote(self.serial, writes)
-        if origin.reads.size:
-            for group, command, words in origin.withdraw_reads():
-                self._counts_from(batch, origin, group)
-                self.piggyback(origin, command, words)
+        requester.wrote(self.serial, writes)
+        if requester.reads.size:
+            for group, command, words in requester.withdraw_reads():
+                self._inherit_deadline(batch, requester, group)
+                self.piggyback(requester, command, words)
 
-    def _close_full(self, batch: OpenBatch) -> None:
+    def _close_if_full(self, batch: OpenBatch) -> None:
         most = bounds.batch_commands_max
         is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
-        if is_long or batch.nbytes >= bounds.batch_bytes_soft or batch.calls >= BATCH_CALLS_MAX:
+        if is_long or batch.nbytes >= bounds.batch_bytes_soft or batch.must_close():
             self._close()
             self._send_unsent()
 
-    def piggybacks_left(self, origin: Origin) -> int:
-        """How many more reads of `origin` may piggyback.
+    def piggybacks_left(self, requester: Requester) -> int:
+        """How many more reads of `requester` may piggyback on the open batch.
 
-        Back-pressure cannot delay their answers.
+        They are limited because they run when the batch is applied, even if their client has not
+        read its earlier replies.
         """
-        taken = origin.piggybacks if origin.batch_serial == self.serial else 0
+        taken = requester.piggybacks if requester.batch_serial == self.serial else 0
         return max(0, bounds.batch_reads_max - taken)  # a transaction may overshoot
 
-    def may_piggyback(self, origin: Origin) -> bool:
-        """Whether the next read of an origin goes along with its write in the open batch."""
-        return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
+    def may_piggyback(self, requester: Requester) -> bool:
+        """Whether the next read of a requester goes along with its write in the open batch."""
+        return (
+            requester.batch_serial == self.serial and requester.piggybacks < bounds.batch_reads_max
+        )
 
-    def piggyback(self, origin: Origin, command: BoundCommand, words: Words) -> None:
-        """Let a read piggyback on the open batch, behind the write of its origin there."""
-        self.open.ops.append(piggybacked_read(origin, command, words))
-        origin.piggybacked(command)
+    def piggyback(self, requester: Requester, command: BoundCommand, words: Words) -> None:
+        """Let a read piggyback on the open batch, behind the write of its requester there."""
+        self.open.ops.append(piggybacked_read(requester, command, words))
+        requester.piggybacked(command)
 
     def write_together(
-        self, origin: Origin, sender: Origin, commands: list[tuple[BoundCommand, list[str]]]
+        self,
+        requester: Requester,
+        sender: Requester,
+        commands: list[tuple[BoundCommand, list[str]]],
     ) -> None:
-        """Put writes and reads into one batch, with nothing between them.
+        """Put the writes and reads of a transaction into one batch, with nothing between them.
 
-        `origin` gets their answers. Among the other commands of `sender`, they count as one write.
-        Raises CommandError, and proposes none of them, if they do not fit.
+        `requester` is the transaction, and gets their answers. `sender` is its connection, among
+        whose commands they count as one write. Raises CommandError, and proposes none of them, if
+        they do not fit into a batch.
         """
         if sender.noop_writes:
             self.propose_queued(sender)
+
         try:
             self._add_writes(commands)
         except CommandError:
@@ -260,18 +237,18 @@ class Proposer:
                 raise
             self._close()  # they may fit into one of their own
             self._add_writes(commands)
+
         batch = self.open
         self._enter(sender, batch, 1)
         for command, words in commands:
             if command.write:
-                batch.ops.append(origin)
-                if self._codes:
-                    self._note_calls(batch, command.target, words)
+                batch.ops.append(requester)
+                self._note_calls(batch, command.target, words)
             else:
-                batch.ops.append(piggybacked_read(origin, command, words))
+                batch.ops.append(piggybacked_read(requester, command, words))
                 sender.count_piggybacks(1)
-        origin.expect(len(commands))
-        self._close_full(batch)
+        requester.expect(len(commands))
+        self._close_if_full(batch)
 
     def _add_writes(self, commands: list[tuple[BoundCommand, list[str]]]) -> None:
         """Encode all writes among `commands` into the open batch, or none of them."""
@@ -290,48 +267,54 @@ class Proposer:
     def write_ahead(self, words: Words, target: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
         batch = OpenBatch(self._time())
-        origin = Origin()
+        requester = Requester()
         batch.nbytes = batch.commands.add(words, target)
-        if self._codes:
-            self._note_calls(batch, target, words)
-        batch.ops.append(origin)
-        origin.expect(1)
+        self._note_calls(batch, target, words)
+        batch.ops.append(requester)
+        requester.expect(1)
+
+        # The queue can only append, so we rotate it until the new batch is in front.
         self._unsent.append(batch)
         for _ in range(self._unsent.size - 1):
             self._unsent.append(self._unsent.popleft())
         self.flow.unsent_bytes += batch.nbytes
-        self._arm()
+        self._sweep_soon()
         self._schedule()
 
     def tick(self) -> None:
         """Propose an empty batch, whose timestamp expires keys."""
         self._unsent.append(OpenBatch(self._time()))
-        self._arm()
+        self._sweep_soon()
         self._schedule()
 
-    def propose_queued(self, origin: Origin) -> None:
-        """Propose the queued writes that we had hoped to answer without the log, in order."""
-        reads = origin.withdraw_reads()
+    def propose_queued(self, requester: Requester) -> None:
+        """Propose the writes that are queued among a requester's reads, in order.
+
+        They were queued there because we expected them to change nothing. Now one of them does, or
+        a real write follows, which must not overtake them. The reads in between piggyback.
+        """
+        reads = requester.withdraw_reads()
         while reads.size:
             group, command, words = reads.at(0)
             if command.write:
-                if origin.queued_count > self.piggybacks_left(origin):
+                if requester.queued_count > self.piggybacks_left(requester):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
-                    self.write(origin, words, command.target)
-                    self._counts_from(batch, origin, group)
+                    self.write(requester, words, command.target)
+                    self._inherit_deadline(batch, requester, group)
                     reads.popleft()
                     continue
                 except CommandError as error:
                     command = command.failing(error)
             reads.popleft()
-            if self.may_piggyback(origin):
-                self.piggyback(origin, command, words)
+            if self.may_piggyback(requester):
+                self.piggyback(requester, command, words)
             else:
-                origin.queue_read(group, command, words)
+                requester.queue_read(group, command, words)
+
         for group, command, words in reads:
-            origin.queue_read(group, command, words)
+            requester.queue_read(group, command, words)
 
     def backdate(self, since: float) -> float:
         """Count the open batch's time limit from `since`, and return its new deadline.
@@ -342,19 +325,19 @@ class Proposer:
         self.open.born = min(self.open.born, since)
         return since + ANSWER_SECONDS
 
-    def _counts_from(self, batch: OpenBatch, origin: Origin, group: ReadGroup) -> None:
+    def _inherit_deadline(self, batch: OpenBatch, requester: Requester, group: ReadGroup) -> None:
         """Keep the deadline of a command that moves from `group` to `batch`.
 
         Answers are given in order, so the whole batch inherits it.
         """
         if group.deadline:
-            since = max(group.deadline - ANSWER_SECONDS, origin.counts_from)
+            since = max(group.deadline - ANSWER_SECONDS, requester.counts_from)
             batch.born = min(batch.born, since)
 
     def _first(self, batch: OpenBatch) -> None:
         """Start a batch's timeout, and schedule sending it."""
         batch.born = self._time()
-        self._arm()
+        self._sweep_soon()
         self._schedule()
 
     # Sending
@@ -366,7 +349,10 @@ class Proposer:
             self._loop.call_soon(self.end_turn)
 
     def take_turn(self) -> bool:
-        """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        """Let the caller run `end_turn` itself, which saves a callback on the loop.
+
+        After True, the caller must do so. False means that `end_turn` is scheduled already.
+        """
         self.reclaim()
         is_free = not self._turn_scheduled
         self._turn_scheduled = True
@@ -376,23 +362,25 @@ class Proposer:
         """Send the open batch at the end of a turn, unless it is worth letting it grow."""
         batch = self.open
         self._turn_scheduled = False
-        if self._growing is not None and batch.ops and self._joins(batch, self._growing):
-            self._fresh()
+        if self._growing is not None and batch.ops and self._try_append(batch, self._growing):
+            self._open_next()
             return
         if self._may_grow(batch):
             self._schedule()
             return
+
+        # A batch that cannot be sent stays open for a while, or each turn would queue a tiny one.
         if batch.ops and (self._has_space(batch) or self._time() - batch.born >= GATHER_SECONDS):
             self._close()
         self._send_unsent()
 
-    def _joins(self, batch: OpenBatch, sent: SentBatch) -> bool:
+    def _try_append(self, batch: OpenBatch, sent: SentBatch) -> bool:
         """Add this turn's commands to the last sent batch, if consensus has not taken it yet."""
         count = len(batch.commands)
         if (
             sent.ops is None
             or not count  # only reads
-            or batch.code
+            or batch.needs_leader()
             or self._unsent.size
             or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
             or not self._has_space(batch)
@@ -414,13 +402,13 @@ class Proposer:
         only while commands keep arriving. Turns can be very short, so a few empty ones are allowed.
         """
         count = len(batch.ops)
-        self._still = 0 if count > self._seen else self._still + 1
-        self._seen = count
+        self._idle_turns = 0 if count > self._seen_count else self._idle_turns + 1
+        self._seen_count = count
         return (
             count > 0
             and self._has_space(batch)
             and self._sink.is_behind()
-            and self._still <= STILL_TURNS_MAX
+            and self._idle_turns <= IDLE_TURNS_MAX
             and self._time() - batch.born < GROW_SECONDS_MAX
         )
 
@@ -428,24 +416,24 @@ class Proposer:
         """Whether `batch` can be sent now."""
         if not self.serving or self.start == 0:
             return False
-        if self._returned_number and self._sent.size:  # each pauses the stage, so gather more
+        if self.router.sends_one_at_a_time and self._sent.size:
             return False
         return self.flow.has_room(self._sent.size, batch.nbytes)
 
     def _close(self) -> None:
-        batch = self._fresh()
+        batch = self._open_next()
         self._unsent.append(batch)
         self.flow.unsent_bytes += batch.nbytes
         self.flow.check_full(self._unsent.size)
 
-    def _fresh(self) -> OpenBatch:
+    def _open_next(self) -> OpenBatch:
         """Open a new batch, and return the previous one."""
         batch = self.open
         self.open = OpenBatch(0.0) if self._spare is None else self._spare
         self._spare = None
         self.serial += 1
-        self._seen = 0
-        self._still = 0
+        self._seen_count = 0
+        self._idle_turns = 0
         return batch
 
     def _send_unsent(self) -> None:
@@ -462,49 +450,34 @@ class Proposer:
         count = len(batch.commands)
         deadline = batch.born + ANSWER_SECONDS
         payload = batch.commands.take()
-        sent = sent_batch(self._next_number, deadline, count, payload, batch.ops)
+        sent = sent_batch(self._next_number, deadline, count, payload, batch.ops, batch)
         self._keep(sent)
-        if batch.code:
-            sent.code = batch.code
-            self._staged_number = sent.number
-        if batch.traces:
-            sent.traces = packb(batch.traces)
+        self.router.batch_numbered(sent.number, batch)
         batch.reset()
         self._spare = batch
         self._growing = sent if self._propose(sent) else None
 
     def _propose(self, batch: SentBatch) -> bool:
         """Send a numbered batch on its way. Returns whether `add` can extend it."""
-        if not self._staged_number or self._stage is None:
-            return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
-        self._stage(self.start, batch.number, self._for_stage(batch))
-        return False
+        if self.router.is_via_leader:
+            self.router.send_to_leader(self.start, batch)
+            return False
+        return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
 
-    def _for_stage(self, batch: SentBatch) -> StageRequest:
-        """Return what the stage gets of a batch.
-
-        Its calls are left out once their callers have timed out, since one of them may be what has
-        hung the last leader. Whichever copy comes first in the log counts.
-        """
-        if batch.code > NO_CALLS_CODE and batch.ops is None:
-            return EMPTY_REQUEST
-        return StageRequest(batch.count, batch.code or NO_CALLS_CODE, batch.payload, batch.traces)
-
-    def returned(self, number: int) -> StageRequest | None:
-        """Like `_for_stage`, for a batch that the leader cannot compute. None unless pending."""
+    def find_sent(self, number: int) -> SentBatch | None:
+        """The batch with this number, if it is still pending."""
         for batch in self._sent:
             if batch.number == number:
-                self._returned_number = number
-                return self._for_stage(batch)
+                return batch
         return None
 
     @property
-    def oldest_staged(self) -> int:
-        """The number of the oldest pending batch, if any has to pass the stage; otherwise 0."""
-        return self._sent.at(0).number if self._staged_number else 0
+    def oldest_via_leader(self) -> int:
+        """The number of the oldest pending batch, if any needs the leader's pipeline; else 0."""
+        return self._sent.at(0).number if self.router.is_via_leader else 0
 
     def restart_timeouts(self) -> None:
-        """The cluster is at work on what comes before the pending batches."""
+        """Give all pending batches their full time again, because the work ahead of them moves."""
         self.reclaim()
         now = self._time()
         for sent in self._sent:
@@ -512,9 +485,9 @@ class Proposer:
         for batch in (*self._unsent, self.open):
             batch.born = now
 
-    def stage_is_busy(self) -> None:
-        """A slow call holds up the stage, which does not count against the batches that need it."""
-        if self._staged_number:
+    def pipeline_is_busy(self) -> None:
+        """Restart the timeouts if our batches are waiting for a machine's slow call."""
+        if self.router.is_via_leader:
             self.restart_timeouts()
 
     def is_stuck(self) -> bool:
@@ -569,17 +542,18 @@ class Proposer:
             with self._direct_lock:
                 self.is_delegated = False
 
-    def send_direct(self, origin: Origin, words: Words, now: float) -> bool:
+    def send_direct(self, requester: Requester, words: Words, now: float) -> bool:
         """Send a write from any thread, and end the delegation. False: it was not sent.
 
         `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
         """
         commands = Batch()
         add_command(commands, words, 0)
-        if self._codes and "." in words[0]:
-            return False  # it may need the stage
+        if self.router.may_be_call(words):
+            return False
         payload = commands.take()
-        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [origin])
+        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [requester], NO_CALLS)
+
         # Create no containers under the lock: a garbage collection could run the program's code.
         if not self._direct_lock.acquire(False):
             return False
@@ -590,7 +564,7 @@ class Proposer:
             added = self._shortcut.put(self.start, sent.number, 1, payload)
             if added == NOT_ADDED:
                 return False
-            origin.expect(1)
+            requester.expect(1)
             self._keep(sent)
             if added == ADDED_WAKE:
                 self._shortcut.wake()
@@ -609,22 +583,22 @@ class Proposer:
         batch = self._next_sent()
         if batch.number != number:
             check(False, "batches apply in order", batch.number, number)
+
         self.flow.note_applied(batch.number)
         self._has_progressed = True
         self._has_timed_out = False
         if self._unsent.size or self.flow.is_full or self.open.ops:
             self.flow.widen(batch.nbytes)
             self._schedule()
-        if number > self._returned_number:
-            self._returned_number = 0
-        self._was_lone = batch.count == 1 and not batch.code
+
+        self.router.batch_applied(number)
+        self._was_lone = batch.count == 1 and not batch.needs_leader
         return batch.ops
 
     def _next_sent(self) -> SentBatch:
         batch = self._sent.popleft()
         self.flow.sent_bytes -= batch.nbytes
-        if batch.number == self._staged_number:
-            self._staged_number = 0
+        self.router.batch_retired(batch.number)
         if batch is self._growing:
             self._growing = None
         return batch
@@ -664,11 +638,11 @@ class Proposer:
         self.start = 0
         self.serving = False
         self._shortcut = None
+
         sent = self._sent
         self._sent = Queue()
         self.flow.sent_bytes = 0
-        self._staged_number = 0
-        self._returned_number = 0
+        self.router.session_ended()
         for batch in sent:
             if batch.ops:
                 self._refuse(batch.ops, error)
@@ -678,13 +652,13 @@ class Proposer:
         while self._unsent.size:
             self._refuse(self._next_unsent().ops, error)
         if self.open.ops:
-            self._refuse(self._fresh().ops, error)
+            self._refuse(self._open_next().ops, error)
         self.flow.relieve(self._unsent.size)
 
     def sweep(self, now: float) -> None:
         """Fail overdue batches, and all earlier ones so that answers stay in order.
 
-        A later batch can be due first if it inherited a deadline (`_counts_from`).
+        A later batch can be due first if it inherited a deadline (`_inherit_deadline`).
         """
         has_progressed = self._has_progressed
         self._has_progressed = False
@@ -692,6 +666,9 @@ class Proposer:
             return
         if has_progressed:
             self.restart_timeouts()
+
+        # Count the batches to fail. From oldest to newest, they are sent, unsent and open. So if a
+        # batch of one kind is late, all of the kinds before it fail too.
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
         is_open_late = bool(self.open.ops) and self.open.born <= oldest
@@ -701,12 +678,13 @@ class Proposer:
             unsent = up_to_last(batch.born <= oldest for batch in self._unsent)
             if not unsent:
                 sent = up_to_last(batch.deadline <= now for batch in self._sent)
+
         self._give_up_sent(sent)
         error = self._unsent_error(self.why_held() if unsent else "")
         for _ in range(unsent):
             self._refuse(self._next_unsent().ops, error)
         if is_open_late:
-            self._refuse(self._fresh().ops, error)
+            self._refuse(self._open_next().ops, error)
         if self._unsent.size or self.open.ops or self.flow.is_full:
             self._schedule()
 
@@ -725,9 +703,9 @@ class Proposer:
         self.refused.fail(error, len(ops))
         retry = TryAgain("the read was behind a write without an answer; it was not executed")
         for op in ops:
-            origin = op.origin if isinstance(op, PiggybackedRead) else op
-            origin.refuse(error if origin is op else retry)
-            origin.wake(self.senders_to_flush)
+            requester = op.requester if isinstance(op, PiggybackedRead) else op
+            requester.refuse(error if requester is op else retry)
+            requester.wake(self.senders_to_flush)
 
     def _give_up_sent(self, count: int) -> None:
         """Time out the first `count` sent batches. They stay in the session."""

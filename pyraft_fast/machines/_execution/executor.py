@@ -1,12 +1,18 @@
 """Runs a machine's write on one node, and stores its result on every node.
 
-Storing a result needs none of the program's code, not even the machine's class.
+A machine keeps its fields in one store and each table in another, and a store's name is its
+*title*. On the leader, earlier writes may not be committed yet. So a call sees each store through
+an *overlay* with those changes in flight, and `run` adds the call's own changes for the next one.
+
+Once a result is committed, `store` writes it through the store's *view*, which also updates the
+indexes and the change feed. That needs none of the program's code, not even the machine's class. So
+a node with an older program can still apply the log.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from threading import get_ident
 from typing import Any, Final, TypeAlias
@@ -50,31 +56,54 @@ from pyraft_fast.protocol.replies import as_data
 
 # A packed answer has only values that RESP can carry, so only its size could stand in the way.
 SENDABLE_BYTES: Final = 1 << 20
-CAPTURED_CALLS_FIRST: Final = 1 << 62  # a number that the calls on the stage never reach
+CAPTURED_CALLS_FIRST: Final = 1 << 62  # a number that the calls in the pipeline never reach
 
 # Finds the version of a write that is in charge; see `VersionSwitch.find`.
 FindRun: TypeAlias = Callable[[Words], CommandRun]
 
 
 class MachineExecutor(Executor):
-    """See the base class. `find_part` gives the part that stands for a store now, if any."""
+    """The executor of a node that has machines. `Executor` has the contracts of its methods.
+
+    `find_view` returns the active version's view of a store, if this program has one. `get_steps`
+    returns the object that runs migrations, which is built from this executor and so comes later.
+    """
 
     def __init__(
-        self, transaction: MachineTransaction, find_part: Callable[[str], StoreView | None]
+        self,
+        transaction: MachineTransaction,
+        find_view: Callable[[str], StoreView | None],
+        get_steps: Callable[[], SwitchSteps],
     ) -> None:
         Executor.__init__(self)
         self._transaction = transaction
         self._in_flight = InFlight(transaction)
-        self._find_part = find_part
-        # The parts of the machines that have only one class, by title.
-        self.sole_parts: dict[str, StoreView] = {}
+        self._find_view = find_view
+        # The views of the machines that have only one version, by the name of their store.
+        self._sole_views: dict[str, StoreView] = {}
         self.writes: dict[str, FindRun] = {}
-        self.steps: SwitchSteps  # the registry is built from this executor, and is set later
+        self._get_steps = get_steps
         self._rng = SeededRandom(0)
         self._calls = 0
         self._seeded = 0
         self._watches_unknown = False
         self._has_met_unknown = False
+
+    def add_machine(self, timer_writes: Iterable[str]) -> None:
+        """Register a version of a machine, with the hidden writes that run its timers."""
+        self.timer_writes.update(timer_writes)
+        # Batches go to the leader only if this dict has an item. A migration needs that even if its
+        # machine has no writes.
+        self.schema_checksums[COMPUTED_STEP] = 0
+
+    def add_sole_view(self, view: StoreView) -> None:
+        """Register a store of a machine that has one version, so that its view never changes."""
+        self._sole_views[view.title] = view
+
+    def add_write(self, spelling: str, find: FindRun, schema_checksum: int) -> None:
+        """Register a write under one spelling of its name."""
+        self.writes[spelling] = find
+        self.schema_checksums[spelling] = schema_checksum
 
     @property
     def random(self) -> SeededRandom:
@@ -126,18 +155,22 @@ class MachineExecutor(Executor):
         find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
         transaction.tracker.begin_machine_write(copied)
         try:
+            # The only call that is no write is the step that switches a machine to its next
+            # version.
             if find is None:
-                answer: object = self.steps.compute_switch(words)
+                answer: object = self._get_steps().compute_switch(words)
             elif self._watches_unknown:
                 answer = self._write_tentatively(find(words), words)
             else:
                 answer = find(words).write(None, words)
         finally:
             transaction.tracker.end_machine_write()
+
         if type(answer) is Wait:
             return wait_result(answer)
         if find is not None and not is_small(answer):
             _check_sendable(name, answer)
+
         deltas = []
         for change in changes:
             if find is None:
@@ -175,6 +208,7 @@ class MachineExecutor(Executor):
         return self._has_met_unknown
 
     def _write_tentatively(self, run: CommandRun, words: list[Any]) -> object:
+        """Run a write that a newer node will repeat if it meets fields that we do not know."""
         run.is_tentative = True
         try:
             return run.write(None, words)
@@ -195,29 +229,32 @@ class MachineExecutor(Executor):
         if words[0] == COMPUTED_STEP:
             values = None if result.is_error else result.value()
             store = getattr(self, "store")  # noqa: B009 - a cpdef method
-            self.steps.finish_switch(words, values, partial(store, result.changes))
+            self._get_steps().finish_switch(words, values, partial(store, result.changes))
         else:
             self.store(result.changes)
 
     def store(self, changes: CallChanges) -> None:
         for change in changes:
-            view = self.sole_parts.get(change.title)
+            view = self._sole_views.get(change.title)
             if view is None:
-                view = self._find_part(change.title)
+                view = self._find_view(change.title)
             if view is None:
                 self._store_without_class(change)
             else:
                 self._store_through(view, change)
 
     def _store_without_class(self, change: StoreChange) -> None:
+        """Store a change for which this program has no view, through a temporary one."""
         title = change.title
         self._store_through(StoreView(title, self._transaction), change)
         if title.endswith(SPARE):
-            # Until now, the converted values have hidden those that the call wrote.
+            # A migration keeps converted values in a spare store, which hide those of the table
+            # itself. So the table's indexes have to look at these items again.
             for derived in self._transaction.views.get(title.removesuffix(SPARE), ()):
                 derived.update(change.items)
 
     def _store_through(self, view: StoreView, change: StoreChange) -> None:
+        """Load a change into a view, as if a call had just made it there, and commit it."""
         databases = self._transaction.databases
         try:
             if change.is_cleared:
@@ -233,6 +270,7 @@ class MachineExecutor(Executor):
                 view.changes[name] = stored
             if change.deadlines:
                 view.deadlines.update(change.deadlines)
+
             if change.deadlines or view.ends:
                 databases.enter(change.title)  # sets the store's clock to the entry's time
             if databases.is_digesting:
@@ -251,32 +289,35 @@ class MachineExecutor(Executor):
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         if result.is_wait:
             return self._wait_of(result, words)
+
+        # Remember which writes changed nothing last time. Their next call may be worth a dry run.
         if result.changes:
             if self.idle:
                 self.idle.discard(unpinned(words[0].lower()))
         elif not result.is_error:
             self.idle.add(unpinned(words[0].lower()))
-        return self.value_of(result, error, is_awaited, stays_packed)
+        return self.value_of(result, error, is_awaited, keeps_types)
 
     def value_of(
         self,
         result: LoggedResult,
         error: RaftException | None,
         is_awaited: bool,
-        stays_packed: bool,
+        keeps_types: bool,
     ) -> object:
         if result.is_error:
             return unpack_error(result.packed, is_awaited) if error is None else error
-        if stays_packed:
+        if keeps_types:
             return result.packed_answer()
         value = result.value()
         return as_data(value) if type(value) is dict else value
 
     def _wait_of(self, result: LoggedResult, words: list[Any]) -> Wait:
+        """Rebuild the `Wait` that blocks a caller until one of the items that it needs changes."""
         wait = result.logged_wait()
         find = self.writes.get(unpinned(words[0].lower()))
         room = anything if find is None else partial(self._room, find, words)
@@ -284,9 +325,9 @@ class MachineExecutor(Executor):
         return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), True, room, share)
 
     def _room(self, find: FindRun, words: list[Any], key: object, value: object) -> int:
-        """1 if a blocked write could finish now, or should get an error."""
+        """The number of blocked callers to wake: 1 if the write would now finish or fail."""
         try:
-            return int(not isinstance(self.dry_run(find(words).dry_run, words), Wait))
+            return int(not isinstance(self.guard.dry_run(find(words).dry_run, words), Wait))
         except Exception:
             return 1
 
@@ -323,9 +364,8 @@ def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Store
     """The items, with a patch in place of each long value that replaces another."""
     patched = items
     for name, stored in items.items():
-        if (type(stored) is bytes or type(stored) is str) and len(
-            stored
-        ) >= thresholds.patched_item_bytes_min:
+        is_patchable = type(stored) is bytes or type(stored) is str
+        if is_patchable and len(stored) >= thresholds.patched_item_bytes_min:
             old = overlay.find(name)
             if type(old) is type(stored):
                 if patched is items:

@@ -33,7 +33,7 @@ OWN: Final = ""  # in place of this node's id
 class Signature(msgspec.Struct, array_like=True):
     """The parameters and the answer of a write."""
 
-    code: int  # a checksum of its types; a batch carries 1 plus the sum for its calls
+    code: int  # a checksum of its types; its share in the schema checksum of a batch
     version: int
     since: int  # the version since which it has meant the same
     least: int  # the number of required arguments

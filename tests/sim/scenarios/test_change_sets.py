@@ -11,7 +11,7 @@ from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.data.once import ANSWERS, PACKED
 from pyraft_fast._commands.envelope import session_name
 from pyraft_fast._commands.state.computed import COMPUTED, ResultHeader
-from pyraft_fast._ipc.pipe import Computed
+from pyraft_fast._ipc.pipe import ExecutedBatch
 from pyraft_fast._native._entry import ANY_SENDER, header
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._tools.data.timeline import system_commands
@@ -162,7 +162,7 @@ def test_a_late_call_does_not_set_its_session_back(cluster: Cluster) -> None:
     gate.end()
     following = "raft.once", "session", 2, until_ms, "incr", "n"
     assert other.call(*following) == 1
-    cluster.leader().service.shard.stage.resend()
+    cluster.leader().service.shard.machine_writes.resend()
     assert "not known any more" in late.error
     assert other.call(*following) == 1
     assert counts(cluster) == [0, 0, 0]
@@ -178,7 +178,7 @@ def test_a_call_does_not_take_a_number_that_was_used_while_it_ran(cluster: Clust
     cluster.run_until(lambda: held)
     gate.end()
     assert other.call(*envelope, "incrby", "n", 7) == 7
-    cluster.leader().service.shard.stage.resend()
+    cluster.leader().service.shard.machine_writes.resend()
     assert "was another command" in late.error
     assert other.call(*envelope, "incrby", "n", 7) == 7
     assert counts(cluster) == [0, 0, 0]
@@ -195,7 +195,7 @@ def test_batches_take_effect_together_or_not_at_all(cluster: Cluster) -> None:
     cluster.run(0.01)
     sent = second.proposer._sent.at(0)
     sent.ops = None
-    empty = Computed(second.applier.incarnation, second.proposer.start, sent.number, 0, 0, b"")
+    empty = ExecutedBatch(second.applier.incarnation, second.proposer.start, sent.number, 0, 0, b"")
 
     def overtake(payload: bytes, send: Callable[[], Any]) -> None:
         gate.end()

@@ -1,1 +1,0 @@
-"""Runs the writes of machines on the leader, before they enter the log."""
