@@ -61,7 +61,7 @@ class CallWatch:
         return call._replace(ran_ms=ran_ms, term=self._term) if serial else None
 
     def show_term(self, term: int) -> None:
-        """Stop the stage of an earlier term, which reads the pipe only between time slices."""
+        """Stop an earlier term's write pipeline, which reads the pipe only between time slices."""
         self._mark.set_term(term)
 
     def serving_died(self) -> None:

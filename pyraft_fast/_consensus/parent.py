@@ -127,7 +127,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         self.send(pipe.Resend())
 
     def compute(self, one: Proposal) -> None:
-        """Pass a batch to the stage, which proposes it again. It may be lost."""
+        """Pass a batch to the write pipeline, which proposes it again. It may be lost."""
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() <= PENDING_BYTES_MAX:
             fields = one.incarnation, one.start, one.batch, one.count, one.code, one.payload
@@ -179,7 +179,7 @@ class ParentPipe(asyncio.BufferedProtocol):
 
 
 def proposal_of(one: pipe.BatchToExecute | pipe.ExecutedBatch) -> Proposal:
-    """The batch in a message, on its way to or from the stage."""
+    """The batch in a message, on its way to or from the write pipeline."""
     proposal = new_proposal(one.incarnation, one.start, one.batch, one.count, one.payload)
     if isinstance(one, pipe.ExecutedBatch):
         proposal.time_ms = one.time_ms

@@ -34,7 +34,7 @@ class BatchIntake:
         self._offer(start, number, count, payload)
 
     def pass_on(self, proposal: Proposal) -> None:
-        """The same for a batch of any node, on its way to or from the stage."""
+        """The same for a batch of any node, on its way to or from the write pipeline."""
         self.take()
         self._propose(proposal)
 

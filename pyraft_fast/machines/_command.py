@@ -32,7 +32,7 @@ from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.runner import CommandRun, MissingDefaultCheck, VersionSwitch
-from pyraft_fast.machines._values.arguments import Preparation, has_unknown, keeping_unknown
+from pyraft_fast.machines._values.arguments import CallIntake, has_unknown, keeping_unknown
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage
 
@@ -221,7 +221,7 @@ class MachineCommand:
         method = self._methods[version]
         is_earlier = version < self._newest_version
         intakes = [parameter.intake for parameter in method.parameters]
-        preparation = Preparation(intakes, method.more.intake if method.more else None)
+        preparation = CallIntake(intakes, method.more.intake if method.more else None)
 
         def prepare(words: list[Any]) -> None:
             wanted = words[0].partition("@")[2]

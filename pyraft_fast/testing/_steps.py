@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values import models
-from pyraft_fast.machines._values.records import slots_of
+from pyraft_fast.machines._values.records import list_fields
 from pyraft_fast.testing._cluster import Cluster
 
 
@@ -117,7 +117,7 @@ def keywords_of(cls: Any) -> dict[str, str]:
     if dataclasses.is_dataclass(cls):
         names = [field.name for field in dataclasses.fields(cls) if field.init]
     else:
-        names = [field.name for field in slots_of(cls)]
+        names = [field.name for field in list_fields(cls)]
     aliases = models.aliases_of(cls)
     return {name: aliases.get(name, name) for name in names}
 

@@ -32,7 +32,7 @@ from hypothesis import strategies as st
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.constraints import annotate, bounds_of, check_of
 from pyraft_fast.machines._values.hints import underlying
-from pyraft_fast.machines._values.records import hints_of, slots_of
+from pyraft_fast.machines._values.records import hints_of, list_fields
 from pyraft_fast.testing._steps import keywords_of
 
 Strategy: TypeAlias = "st.SearchStrategy[Any]"
@@ -121,7 +121,7 @@ def _records(kind: Any, overrides: Overrides) -> Strategy:
 
     required: dict[str, Strategy] = {}
     optional: dict[str, Strategy] = {}
-    for field in slots_of(cls):
+    for field in list_fields(cls):
         if field.name not in keywords:
             continue
         arguments = required if field.is_required else optional

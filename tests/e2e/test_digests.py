@@ -23,9 +23,9 @@ import random
 import time
 
 from pyraft_fast import raft
-from pyraft_fast._server.digests import guard
+from pyraft_fast._server.digests import monitor
 
-guard.HALT_SECONDS = 1.5  # naming the handler takes an answer from another node, which may stall
+monitor.HALT_SECONDS = 1.5  # naming the handler takes an answer from another node, which may stall
 
 
 def do_stamp(node, words):

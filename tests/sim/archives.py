@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.envelope import ONCE, inner_command
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._server.digests.running_digest import OFF, Track
+from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.data import log
 from pyraft_fast._tools.data.archive import backup_name, entries_name
@@ -97,7 +97,7 @@ class Archive:
         player = Player(host, host.settings)
         host.engine, player.past = player, past
         try:
-            summary = player._play(moment.start, moment.last, Track(OFF, host.store))
+            summary = player._play(moment.start, moment.last, RunningDigest(OFF, host.store))
         finally:
             if player._service is not None:
                 player._service.loop.close()

@@ -50,7 +50,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "index-blind-to-flight",
         "an index does not show the changes in flight",
-        ("machines._indexes.indexer:Indexer.staged", "not overlay.items", "True"),
+        ("machines._indexes.indexer:Indexer.with_in_flight", "not overlay.items", "True"),
         seeds=20,
         kinds=_KINDS,
     ),
@@ -59,8 +59,8 @@ MACHINES: Final[list[Bug]] = [
         "reads find changes in an index that are not committed",
         (
             "machines._indexes.query:Query.__init__",
-            "order.sorted if table.overlay is None",
-            "order.in_flight or order.sorted if table.overlay is None",
+            "index.sorted if table.overlay is None",
+            "index.in_flight or index.sorted if table.overlay is None",
         ),
     ),
     bug(

@@ -63,8 +63,8 @@ RELEASED: Final[list[Bug]] = [
         "a restore takes the entries without a session for its own",
         (
             "_tools.replay.player:Player._set_up",
-            "track)\n",
-            "track)\n    applier.incarnation = 0\n",
+            "running_digest)\n",
+            "running_digest)\n    applier.incarnation = 0\n",
         ),
         seeds=8,
     ),

@@ -256,7 +256,7 @@ REPAIRS: Final[list[Bug]] = [
         "a node that differs alone declares that its data count",
         (
             "_server.repair.repair:Repair._is_deadlocked",
-            "1 + len(guard.peers.stuck(judge.voters)) > len(judge.voters) // 2",
+            "1 + len(monitor.peers.stuck(comparer.voters)) > len(comparer.voters) // 2",
             "True",
         ),
     ),

@@ -233,8 +233,8 @@ class Diverging:
         return self.simulation.operator.is_settled() and all(
             not shard.reader.gate.loading
             and shard.availability.is_current
-            and not shard.guard.judge.differing()
-            and shard.guard.judge.agreed_by_all() >= self.target
+            and not shard.monitor.comparer.differing()
+            and shard.monitor.comparer.agreed_by_all() >= self.target
             for shard in shards
         )
 

@@ -212,9 +212,9 @@ class Operator:
                 return f"node {machine.nid} is still a learner"
             if machine.service.shard.stall or machine.service.shard.versions.foreign:
                 return f"node {machine.nid} needs data of others"
-            if machine.is_hung or machine.service.shard.guard.is_undecided:
+            if machine.is_hung or machine.service.shard.monitor.is_undecided:
                 return f"node {machine.nid} hangs, or holds its clients"
-            if machine.service.shard.guard.judge.differing():
+            if machine.service.shard.monitor.comparer.differing():
                 return f"node {machine.nid} knows of a difference, so a repair is to come"
             if machine.service.shard.state.is_stopping:
                 return f"node {machine.nid} is about to stop"

@@ -17,7 +17,7 @@ STARTS = range(1, 301, 50)  # of the seeds that one test runs
 _REPAIR, _RELOAD = "_server.repair.repair:Repair.", "_server.repair.reload:Reload."
 BUGS = {
     "a difference is overlooked": (
-        "_server.digests.judge:PeerDigests.differ", "min(self.differs or index, index)", "0",
+        "_server.digests.comparer:PeerDigests.differ", "min(self.differs or index, index)", "0",
     ),
     "a replay is not compared": (
         "_server.digests.outcomes:OutcomeLog._check_replayed", "recorded != (machines, keys)", "0",

@@ -328,7 +328,7 @@ def _cpu(node: AdminHost, info: NodeInfo) -> Fields:
 
 
 def _times_of(info: NodeInfo, name: str) -> Any:
-    """The `Times` of a command. A machine's write runs on the stage, and the log only stores it."""
+    """The `Times` of a command. A machine's write is timed as the leader executes it."""
     return info.get("stage_times", {}).get(name) or info["command_stats"][name].times
 
 

@@ -7,7 +7,7 @@ agreement, and the log never goes by a node's own program.
 from __future__ import annotations
 
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.state.agreement import Agreement, KeyLayout, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion, KeyLayout
 from pyraft_fast._commands.syntax import NO_KEYS, Keys
 
 
@@ -29,7 +29,7 @@ def layout_of(spec: CommandSpec) -> KeyLayout:
 def agreed_layout(agreement: Agreement, name: str) -> KeyLayout:
     """The layout of the version in force. It is empty for any other command than a handler."""
     meaning = agreement.commands.get(name)
-    return meaning.layout if isinstance(meaning, Meaning) else ()
+    return meaning.layout if isinstance(meaning, HandlerVersion) else ()
 
 
 def keys_at(layout: KeyLayout) -> Keys:

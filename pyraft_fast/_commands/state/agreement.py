@@ -43,7 +43,7 @@ KeyLayout: TypeAlias = tuple[int, ...]  # see `_commands.handlers.key_layouts`
 LAYOUT_LENGTH: Final = 5  # unless it is empty
 
 
-class Meaning(NamedTuple):
+class HandlerVersion(NamedTuple):
     """Identifies one version of a command.
 
     If `stated` is true, the program declared the version and we trust it. Otherwise the version is
@@ -61,11 +61,11 @@ class Meaning(NamedTuple):
     source: int = 0
     named_source: int = 0
 
-    def without_names(self) -> Meaning:
+    def without_names(self) -> HandlerVersion:
         """This version as level 9 sees it."""
         return self._replace(named_source=0)
 
-    def without_source(self) -> Meaning:
+    def without_source(self) -> HandlerVersion:
         """This version as levels below 9 see it. They count only the code that it names."""
         return self._replace(source=0, named_source=0)
 
@@ -74,13 +74,13 @@ class Meaning(NamedTuple):
         fields = [self.version, self.code, self.stated, self.reach, self.layout]
         return [*fields, self.source] if self.source else fields
 
-    def is_same(self, other: Meaning) -> bool:
+    def is_same(self, other: HandlerVersion) -> bool:
         """Whether both versions have the same effect on the data."""
         if self.version != other.version:
             return False
         return self.stated or other.stated or self.has_code_of(other)
 
-    def has_code_of(self, other: Meaning) -> bool:
+    def has_code_of(self, other: HandlerVersion) -> bool:
         """Whether the fingerprints are the same, or unknown."""
         if self.named_source and other.named_source:
             return self.named_source == other.named_source
@@ -98,7 +98,7 @@ class Agreement(NamedTuple):
     """The agreement that log entry `index` established. The initial one has index 0."""
 
     level: int = 1
-    commands: Mapping[str, Meaning | Lacking] = {}
+    commands: Mapping[str, HandlerVersion | Lacking] = {}
     shift_ms: int = 0
     index: int = 0  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
 
@@ -119,19 +119,19 @@ def read_agreement(data: bytes) -> Agreement:
         raise ProtocolError(f"an agreement is malformed: {error}") from error
 
 
-def read_value(value: list[Any]) -> Meaning | Lacking:
+def read_value(value: list[Any]) -> HandlerVersion | Lacking:
     """Decode one command's part of an agreement. Raises ValueError or TypeError."""
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
     version, code, stated, reach, *rest = value if len(value) > 3 else [*value, 0]
     layout = tuple(map(int, rest[:LAYOUT_LENGTH])) if len(rest) >= LAYOUT_LENGTH else ()
     sources = map(int, rest[len(layout) :])
-    return Meaning(int(version), int(code), bool(stated), int(reach), layout, *sources)
+    return HandlerVersion(int(version), int(code), bool(stated), int(reach), layout, *sources)
 
 
-def plain_value(meaning: Meaning | Lacking) -> list[int | str]:
+def plain_value(meaning: HandlerVersion | Lacking) -> list[int | str]:
     """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
-    if not isinstance(meaning, Meaning):
+    if not isinstance(meaning, HandlerVersion):
         return [*meaning]
     if meaning.named_source:
         return [*meaning[:4], *meaning.layout, meaning.source, meaning.named_source]

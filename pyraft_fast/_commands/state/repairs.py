@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias
 
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import Meaning
+from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._commands.state.full_checks import FULL_CHECK, FullChecks
 from pyraft_fast._commands.state.interfaces import Database, NamedDatabases
 from pyraft_fast._commands.state.script_limits import clear_stops, stopped_scripts
@@ -58,7 +58,7 @@ class Declaration(NamedTuple):
     deadline_ms: int  # a node that was cut off must not overrule the others an hour later
     nid: str
     at: int
-    sums: list[int]  # see `Track.saved`
+    sums: list[int]  # see `RunningDigest.saved`
     is_majority: bool  # a majority had those data
     culprit: str  # the handler or script that differed, FULL_CHECK or ""; see `Repairs.record`
     text: str  # what happened, for the operator
@@ -185,7 +185,7 @@ class Repairs:
         for key, meaning in sorted(agreed.items()):
             if not f":{key}".endswith(f":{name}"):
                 continue
-            if isinstance(meaning, Meaning):
+            if isinstance(meaning, HandlerVersion):
                 versions.append(
                     (meaning if with_source else meaning.without_source()).known_fields()
                 )

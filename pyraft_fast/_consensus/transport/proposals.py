@@ -18,7 +18,7 @@ class Proposal:
     count: int
     payload: bytes
     code: int  # 0, unless it has to pass the leader's stage; see `pipe.BatchToExecute`
-    time_ms: int  # 0, unless the stage has chosen its time
+    time_ms: int  # 0, unless the write pipeline has chosen its time
     traces: bytes  # see `pipe.BatchToExecute`
 
 

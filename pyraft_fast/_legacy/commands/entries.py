@@ -13,7 +13,7 @@ from pyraft_fast._commands.data.once import do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.envelope import inner_name
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, Meaning, unpinned
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, HandlerVersion, unpinned
 from pyraft_fast._commands.state.entries import do_repair
 from pyraft_fast._commands.state.rules import CHECKED_WRAPPERS
 from pyraft_fast._commands.state.store import Context
@@ -63,7 +63,7 @@ def early_pin(agreement: Agreement, called: str) -> RaftException:
     """The error for a pinned write below level 3, where older nodes would not run it."""
     name, _, wanted = called.partition("@")
     used = agreement.commands.get(name)
-    if isinstance(used, Meaning) and used.version < int(wanted):
+    if isinstance(used, HandlerVersion) and used.version < int(wanted):
         return TryAgain(
             f"'{name}' of version {wanted} was not executed: the cluster has version {used.version}"
         )

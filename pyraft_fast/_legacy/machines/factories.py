@@ -27,7 +27,7 @@ def varies(factory: Any) -> bool:
         return False
     if models.is_record(factory):
         has_hook = bool(records.post_init_of(factory))
-        return has_hook or any(map(_is_varying, records.slots_of(factory)))
+        return has_hook or any(map(_is_varying, records.list_fields(factory)))
     code = getattr(factory, "__code__", None)
     if code is None or code.co_freevars or code.co_argcount:
         return True

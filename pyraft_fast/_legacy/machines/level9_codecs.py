@@ -53,6 +53,6 @@ def rebuilt(form: ValueType, builder: type[TreeBuilder]) -> ValueType:
     traits = old.traits
     traits.has_changing_hashables = traits.has_unsortable_sets = traits.differs_at_level_9 = False
     traits.dropped = form.traits.dropped
-    old.is_fixed = old.is_frozen and not traits.may_be_forced
+    old.is_fixed = old.is_frozen and not traits.allows_setattr
     old.readback = form.readback
     return old

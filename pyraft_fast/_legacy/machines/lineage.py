@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state.agreement import Meaning
+from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._legacy import rules
 from pyraft_fast.machines._classes.shape import VERSION
 from pyraft_fast.machines._versions.lineage import Lineage
@@ -24,7 +24,7 @@ class EarlierLineage(Lineage):
             return super().active
         names = (name for release in self.releases.values() for name in release.methods)
         agreed = map(self.transaction.store.agreement.commands.get, names)
-        versions = [meaning.version for meaning in agreed if isinstance(meaning, Meaning)]
+        versions = [meaning.version for meaning in agreed if isinstance(meaning, HandlerVersion)]
         return max([version, *versions]) or self.newest.version
 
     def _losses(self, release: Release, field: str) -> list[str]:

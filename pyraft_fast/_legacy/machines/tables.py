@@ -28,7 +28,7 @@ class Level4Dict(StoredDict):
         if not self.table.is_used:
             self.table.enter()
         self.conversion, self.is_incomplete = self.table.conversion, self.table.is_incomplete
-        self.follower = self.table.follower
+        self.own_changes = self.table.own_changes
         self.key_order = self.table.key_order = None  # neither sees the other's changes
 
     def __iter__(self) -> Iterator[Any]:
@@ -96,7 +96,7 @@ def stand_in(old: type[Level4Dict], table: StoredDict, names: ValueType) -> Leve
     StoredDict.__init__(other, table.title, table.transaction, TEXT, table.value_codec)
     for name in SHARED:
         setattr(other, name, getattr(table, name))
-    other.table, other.names, other.has_texts = table, names, table.has_texts
+    other.table, other.names, other.has_str_keys = table, names, table.has_str_keys
     other.spellings = None if old is Level2Dict else table.spellings
     if isinstance(other, DefaultTable) and isinstance(table, DefaultTable):
         other.default_factory = table.default_factory

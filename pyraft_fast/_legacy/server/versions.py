@@ -9,7 +9,13 @@ from typing import NoReturn
 import msgspec
 
 from pyraft_fast._commands.spec import Source, mark
-from pyraft_fast._commands.state.agreement import Agreement, Lacking, Meaning, key_of, read_value
+from pyraft_fast._commands.state.agreement import (
+    Agreement,
+    HandlerVersion,
+    Lacking,
+    key_of,
+    read_value,
+)
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Words
@@ -24,7 +30,7 @@ from pyraft_fast._storage.small_files import read_small
 class ReplayingVersions(Versions):
     """Also knows level 1, where each node runs its own handlers, and level 2, without a catalog."""
 
-    _recorded: Mapping[str, Meaning] = {}
+    _recorded: Mapping[str, HandlerVersion] = {}
 
     def begin(self, cluster: int) -> None:
         """Read the handlers with which this node ran a log of level 1, from its small file."""
@@ -36,14 +42,15 @@ class ReplayingVersions(Versions):
                     self._recorded = {
                         name: meaning
                         for name, meaning in meanings.items()
-                        if isinstance(meaning, Meaning) and not self.machines.machine_of(name)
+                        if isinstance(meaning, HandlerVersion)
+                        and not self.machines.machine_of(name)
                     }
         super().begin(cluster)
 
-    def _in_force(self) -> Mapping[str, Meaning | Lacking]:
+    def _in_force(self) -> Mapping[str, HandlerVersion | Lacking]:
         return self._recorded if self.host.store.level < rules.AGREEMENTS else super()._in_force()
 
-    def _fits(self, key: str, meaning: Meaning) -> bool:
+    def _fits(self, key: str, meaning: HandlerVersion) -> bool:
         """Without a catalog, a class may run on a state that it does not fit, and migrate it."""
         return self.host.store.level < rules.MACHINE_CATALOG or super()._fits(key, meaning)
 

@@ -29,7 +29,7 @@ cdef class Applier:
     cdef public ReadQueue _read_queue
     cdef public list _senders_to_flush
     cdef public object _membership_changed
-    cdef public object _track
+    cdef public object _running_digest
     cdef public bint _digesting
     cdef list _checked
     cdef object _outcomes

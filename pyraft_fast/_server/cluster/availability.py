@@ -9,7 +9,7 @@ from typing import Protocol
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.roles import Roles
-from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.dispatch.rounds import Barrier
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.state import ShardState
@@ -35,7 +35,7 @@ class Availability:
         roles: Roles,
         versions: Versions,
         clocks: Clocks,
-        guard: Guard,
+        monitor: DivergenceMonitor,
         stall: ApplyStall,
         reader: Reader,
         arm: Callable[[], None],
@@ -44,7 +44,7 @@ class Availability:
     ) -> None:
         self._loop, self._arm, self._owner = loop, arm, owner
         self._state, self._roles, self._on_update = state, roles, on_update
-        self._versions, self._clocks, self._guard, self._stall = versions, clocks, guard, stall
+        self._versions, self._clocks, self._monitor, self._stall = versions, clocks, monitor, stall
         self._reader, self._read_queue, self._proposer = reader, reader.read_queue, reader.proposer
         self.is_current = False  # it has caught up with the log since its data were replaced
         self._barrier: Barrier | None = None
@@ -77,10 +77,10 @@ class Availability:
         self._hold()
 
     def may_compute(self) -> bool:
-        """Whether the stage may run the writes of machines."""
+        """Whether the write pipeline may run the writes of machines."""
         roles = self._roles
         is_settled = self._clocks.is_settled and roles.current.role == roles.reported.role
-        is_sound = self._state.is_whole() and not (self._is_blocked() or self._guard.is_undecided)
+        is_sound = self._state.is_whole() and not (self._is_blocked() or self._monitor.is_undecided)
         return is_settled and is_sound and self._proposer.start != 0
 
     def _hold(self) -> None:
@@ -88,7 +88,7 @@ class Availability:
         self._arm()
 
     def _holds_clients(self) -> bool:
-        return self._is_blocked() or self._guard.is_undecided or not self._state.is_whole()
+        return self._is_blocked() or self._monitor.is_undecided or not self._state.is_whole()
 
     def _is_blocked(self) -> bool:
         """Whether the log contains, or may soon contain, commands that this program cannot run.

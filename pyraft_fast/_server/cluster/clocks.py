@@ -102,7 +102,7 @@ class Clocks:
         if self.is_settled:
             self._link.set_clock(self._follows_wall, 0)
             if self._leads:
-                self._link.ask_status(self.update_status)  # the stage reads that clock
+                self._link.ask_status(self.update_status)  # the write pipeline reads that clock
 
     def _settle(self, advance_ms: int) -> None:
         self._link.set_clock(self._follows_wall, advance_ms)

@@ -22,8 +22,8 @@ Terms
 Modules
 -------
     running_digest.py    adds up this node's digests as entries are applied
-    judge.py             compares them with the other nodes' reports, without I/O
-    guard.py             sends and receives the reports, and holds clients; start reading here
+    comparer.py          compares them with the other nodes' reports, without I/O
+    monitor.py           sends and receives the reports, and holds clients; start reading here
     culprit.py           narrows a difference down to one entry and one command
     held_replies.py      delays replies in mode `all`
     peers.py             remembers which nodes could send a snapshot, and which are stuck

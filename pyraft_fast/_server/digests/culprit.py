@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.envelope import ONCE
-from pyraft_fast._server.digests.judge import (
+from pyraft_fast._server.digests.comparer import (
     PAIRS_MAX,
     DigestReply,
     DigestRequest,
@@ -24,7 +24,7 @@ from pyraft_fast._server.digests.judge import (
     encode,
     first_difference,
 )
-from pyraft_fast._server.digests.running_digest import ENTRIES_MAX, Track
+from pyraft_fast._server.digests.running_digest import ENTRIES_MAX, RunningDigest
 
 NAMES_SHOWN: Final = 10
 
@@ -32,8 +32,10 @@ NAMES_SHOWN: Final = 10
 class CulpritSearch:
     """Asks for the digests of a range of entries, and then for those of one entry's commands."""
 
-    def __init__(self, track: Track, send_note: Callable[[str, bytes], None]) -> None:
-        self._track = track
+    def __init__(
+        self, running_digest: RunningDigest, send_note: Callable[[str, bytes], None]
+    ) -> None:
+        self._running_digest = running_digest
         self._send_note = send_note
         self.index = 0  # the first entry that is known to differ
         self.names: list[str] = []  # its commands that differ, in order
@@ -48,7 +50,7 @@ class CulpritSearch:
         This does nothing if that node has another mode. The modes sample different entries, so the
         digests of single entries would differ even for the same data.
         """
-        if peer.mode == self._track.mode:
+        if peer.mode == self._running_digest.mode:
             self._ask(nid, min(peer.agreed + 1, peer.differs), peer.differs)
 
     def _ask(self, nid: str, low: int, high: int) -> None:
@@ -56,14 +58,14 @@ class CulpritSearch:
 
     def answer(self, nid: str, ask: DigestRequest) -> None:
         """Answer the request of another node's search."""
-        details = self._track.details(ask.low) if ask.low == ask.high else None
+        details = self._running_digest.details(ask.low) if ask.low == ask.high else None
         commands = [] if details is None else list(details.digests)
-        pairs = self._track.between(ask.low, ask.high, PAIRS_MAX)
+        pairs = self._running_digest.between(ask.low, ask.high, PAIRS_MAX)
         self._send_note(nid, encode(DigestReply(ask.low, ask.high, pairs, commands)))
 
     def receive(self, nid: str, reply: DigestReply) -> None:
         """Narrow the search down with a reply, and ask the next question if there is one."""
-        mine = self._track.between(reply.low, reply.high, ENTRIES_MAX)
+        mine = self._running_digest.between(reply.low, reply.high, ENTRIES_MAX)
         index = first_difference(mine, reply.pairs)
         if not index:
             if len(reply.pairs) == PAIRS_MAX:  # the reply was full, so ask for the rest
@@ -79,7 +81,7 @@ class CulpritSearch:
         self.index, self.names = index, []
         if reply.low != reply.high:
             self._ask(nid, index, index)
-        elif (details := self._track.details(index)) and reply.commands:
+        elif (details := self._running_digest.details(index)) and reply.commands:
             theirs = set(reply.commands)
             commands = zip(details.names, details.digests, strict=True)
             self.names = [name for name, digest in commands if digest not in theirs]
@@ -93,7 +95,7 @@ class CulpritSearch:
         high = self.index or min(peer.differs for peer in peers)
         low = self.index or min(high, *(peer.agreed + 1 for peer in peers))
         where = f"entry {high}" if low == high else f"entries {low} to {high}"
-        names = [name for name in self._track.names_between(low, high) if name != ONCE]
+        names = [name for name in self._running_digest.names_between(low, high) if name != ONCE]
         more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
         what = f"one of {', '.join(map(repr, names[:NAMES_SHOWN]))}{more}" if names else "a command"
         return f"in {where}, {what} had a different result"

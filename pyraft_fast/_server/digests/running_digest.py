@@ -61,7 +61,7 @@ class EntryDetails(NamedTuple):
     digests: list[int]
 
 
-class Track:
+class RunningDigest:
     """The digests of this node's entries. Not thread-safe.
 
     An entry is sampled if its index is a multiple of `every`, which is 0 in mode `off`. For such an
@@ -80,7 +80,7 @@ class Track:
         self.fresh: list[tuple[int, int]] = []  # (index, digest) not yet told to others
         self.has_peers = True  # somebody may ask for details
         self.has_new_outcomes = False  # the others have not been told the sum that includes them
-        self.needs_guard = bool(self.every)  # the shard must call `Guard.turn`
+        self.needs_monitor = bool(self.every)  # the shard must call `DivergenceMonitor.turn`
 
         self._store = store
         self._known: dict[int, tuple[int | None, int, int]] = {}  # by index: digest and both sums
@@ -123,7 +123,7 @@ class Track:
             log = digested + log
             self._all_total = (self._all_total + mix(index, digest)) & WORD
             self.fresh.append((index, digest))
-            self.needs_guard = True
+            self.needs_monitor = True
 
         # This sum must be the same in both modes, so it ignores the extra samples of mode `all`.
         if index % SAMPLE_EVERY == 0:
@@ -132,7 +132,7 @@ class Track:
             self._total = (self._total + mix(index, outcome)) & WORD
         if outcome and self.has_peers and not self.has_new_outcomes:
             # Ask for a report only once. It will cover the later outcomes too.
-            self.has_new_outcomes = self.needs_guard = True
+            self.has_new_outcomes = self.needs_monitor = True
 
         self.count += 1
         order = self._order

@@ -183,7 +183,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         consensus_restarts=service.link.restarts.total,
         **{f"reads_{level}": count for level, count in shard.read_queue.reads.items()},
         pending_batches=shard.proposer.pending_batches,
-        **shard.guard.info(),
+        **shard.monitor.info(),
         **shard.versions.info(),
         clock_off_ms=shard.clocks.off_ms,
         **service.readiness.info(),

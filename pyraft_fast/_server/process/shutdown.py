@@ -193,7 +193,7 @@ class ShutdownSequence:
         service.grouping.stop()
         self._shard.drop_consensus()
         self._refuse_rest()
-        self._shard.guard.stop()
+        self._shard.monitor.stop()
         before = self._shard.role
         self._shard.roles.current = RoleStatus(NO_ROLE.role, before.term, "", "", False)
         if before.role == "leader":

@@ -28,7 +28,7 @@ from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.cluster.roles import Roles
-from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.peers import CANNOT_GO_ON, MAY_GO_ON, NEEDS_CONSENT, Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
@@ -59,7 +59,7 @@ class Replica(Protocol):
     events: Events
     roles: Roles
     availability: Availability
-    guard: Guard
+    monitor: DivergenceMonitor
     stall: ApplyStall
     versions: Versions
     clocks: Clocks
@@ -85,7 +85,7 @@ class Reload:
         self._link, self._state, self._roles = shard.link, shard.state, shard.roles
         self._availability, self._stall = shard.availability, shard.stall
         self._versions, self._resume_log = shard.versions, shard.resume_log
-        self._peers = shard.guard.peers
+        self._peers = shard.monitor.peers
         self._error: CannotApply | None = None  # the stall that the following fields refer to
         self._since = self._ask_at = 0.0
         self._asks = 0

@@ -24,7 +24,7 @@ from pyraft_fast._commands.state.full_checks import FULL_CHECK, handlers_in
 from pyraft_fast._commands.state.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_under_dev
-from pyraft_fast._server.digests.guard import CURE
+from pyraft_fast._server.digests.monitor import CURE
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Reload, Replica, nodes
@@ -62,7 +62,7 @@ class Repair:
         self._availability, self._stall = shard.availability, shard.stall
         self._versions, self._clocks = shard.versions, shard.clocks
         self._events, self._saving = shard.events, shard.saving
-        self._guard, self._judge = shard.guard, shard.guard.judge
+        self._monitor, self._comparer = shard.monitor, shard.monitor.comparer
         self._repairs = host.store.databases.repairs
         self.reload = Reload(host, loop, settings, shard)
         self._will_check = False
@@ -126,13 +126,13 @@ class Repair:
 
         If this node is outvoted, it stops serving right here, before the turn sends any reply.
         """
-        guard, others = self._guard, self._judge.verdict()
+        monitor, others = self._monitor, self._comparer.outvoted_by()
         if others and self._is_enabled:
-            guard.hold(is_wrong=True)
+            monitor.hold(is_wrong=True)
         elif others:
-            guard.tick()  # the others need our last report to find out where they stand
-            describe = partial(guard.search.describe, [*self._judge.differing().values()])
-            guard.halt(f"data differ from those of {nodes(others)}", describe)
+            monitor.tick()  # the others need our last report to find out where they stand
+            describe = partial(monitor.search.describe, [*self._comparer.differing().values()])
+            monitor.halt(f"data differ from those of {nodes(others)}", describe)
 
         if not self._will_check:
             self._will_check = True
@@ -141,16 +141,16 @@ class Repair:
     def _check(self) -> None:
         """Declare when it is time. This polls while a node differs, or clients are held."""
         now = self._loop.time()
-        is_unresolved = bool(self._judge.differing()) or self._guard.is_undecided
+        is_unresolved = bool(self._comparer.differing()) or self._monitor.is_undecided
         self._will_check = is_unresolved and not self._state.is_ending()
         if self._will_check:
             self._loop.call_later(POLL_SECONDS, self._check)
-        if self._guard.is_undecided:
-            self._guard.tick()  # clients are waiting, so report more often than once a second
+        if self._monitor.is_undecided:
+            self._monitor.tick()  # clients are waiting, so report more often than once a second
 
         is_due = self._update_standing(now)
         wait_seconds = LEADER_SECONDS if self._roles.current.role == "leader" else FOLLOWER_SECONDS
-        if not (is_due and self._host.nid in self._judge.voters and self._is_enabled):
+        if not (is_due and self._host.nid in self._comparer.voters and self._is_enabled):
             self._due_at = None
         elif self._due_at is None:
             self._due_at = now
@@ -162,19 +162,19 @@ class Repair:
 
         They could if a majority has confirmed them past every difference, or is deadlocked.
         """
-        differing = self._judge.differing()
+        differing = self._comparer.differing()
         has_usable_data = not (self._stall or self._state.is_partial())
         if not (self._will_check and differing and has_usable_data):
             self._undecided_at = None
             return False
 
-        if self._judge.is_undecided():
+        if self._comparer.is_undecided():
             if self._undecided_at is None:
                 self._undecided_at = now
             return self._is_deadlocked(now - self._undecided_at)
 
         self._undecided_at = None
-        return self._judge.agreed() >= max(peer.differs for peer in differing.values())
+        return self._comparer.agreed() >= max(peer.differs for peer in differing.values())
 
     def _is_deadlocked(self, waited: float) -> bool:
         """Act on `waited` seconds without a majority. Return whether most voters are stuck too.
@@ -183,18 +183,18 @@ class Repair:
         clients. After TIE_SECONDS they give up on node 3, and tell each other that they are stuck.
         A node that is already outvoted has nobody to wait for, and says so at once.
         """
-        guard, judge = self._guard, self._judge
-        if waited >= UNDECIDED_SECONDS and not guard.is_undecided:
+        monitor, comparer = self._monitor, self._comparer
+        if waited >= UNDECIDED_SECONDS and not monitor.is_undecided:
             self._host.log_error(
-                f"data differ from those of {nodes(judge.differing())}, and too few voters are "
+                f"data differ from those of {nodes(comparer.differing())}, and too few voters are "
                 "running to tell which are right; no clients are served until that is decided"
             )
-            guard.hold(is_wrong=False)
+            monitor.hold(is_wrong=False)
 
-        if waited < TIE_SECONDS and not judge.verdict():
+        if waited < TIE_SECONDS and not comparer.outvoted_by():
             return False
         self._link.send_note("", Stuck().encode())
-        return 1 + len(guard.peers.stuck(judge.voters)) > len(judge.voters) // 2
+        return 1 + len(monitor.peers.stuck(comparer.voters)) > len(comparer.voters) // 2
 
     def _declare(self, is_majority: bool) -> None:
         """Propose that this node's data count. `is_majority` says that a majority has them."""
@@ -214,8 +214,8 @@ class Repair:
             number=self._repairs.count + 1,
             deadline_ms=self._clocks.now_ms() + VALID_MS,
             nid=self._host.nid,
-            at=self._guard.track.index,
-            sums=[*self._guard.track.saved()],
+            at=self._monitor.running_digest.index,
+            sums=[*self._monitor.running_digest.saved()],
             is_majority=is_majority,
             culprit=culprit,
             text=self._describe(is_majority, culprit, suspects),
@@ -227,8 +227,8 @@ class Repair:
 
     def _describe(self, is_majority: bool, culprit: str, suspects: list[str]) -> str:
         """Tell the operator what differed, and what `Repairs.record` is going to suspend."""
-        differing = self._judge.differing()
-        cause = self._guard.search.describe([*differing.values()])
+        differing = self._comparer.differing()
+        cause = self._monitor.search.describe([*differing.values()])
         command = "" if culprit == FULL_CHECK else culprit
         if is_majority:
             text = f"{cause} on {nodes(differing)}, so the majority's data count"
@@ -251,10 +251,10 @@ class Repair:
         cause, that node may have been restarted with it already, and `_resume_after_restarts` would
         wait forever for another restart.
         """
-        differing = self._judge.differing()
+        differing = self._comparer.differing()
         if self._host.store.level < rules.RESTARTS_RESUME or not differing:
             return []
-        agreeing = self._judge.agreeing(max(peer.differs for peer in differing.values()))
+        agreeing = self._comparer.agreeing(max(peer.differs for peer in differing.values()))
         start_times = self._versions.start_times()
         return [{nid: start_times.get(nid, 0) for nid in side} for side in (agreeing, differing)]
 
@@ -262,7 +262,7 @@ class Repair:
         """The write handlers that had fetched the keys whose full checks differ."""
         if self._host.store.level < rules.SUSPECTED_HANDLERS:
             return []
-        checks = [name for name in self._guard.search.names if name.startswith(FULL_CHECK)]
+        checks = [name for name in self._monitor.search.names if name.startswith(FULL_CHECK)]
         names = {name for check in checks for name in handlers_in(check)}
         return sorted(filter(self._is_offered, names))
 
@@ -277,7 +277,7 @@ class Repair:
         node. The result is FULL_CHECK if the difference showed only in the later check of a large
         container (`digests.check_scheduler`), which several handlers may have changed.
         """
-        found, versions = self._guard.search.names, self._versions
+        found, versions = self._monitor.search.names, self._versions
         first = found[0] if found else ""
         if first.startswith(FULL_CHECK):
             return FULL_CHECK
@@ -296,11 +296,11 @@ class Repair:
 
     def _applied(self, declaration: Declaration) -> None:
         """Act on a declaration. Raises Overruled, which stalls the node, if it has other data."""
-        guard, index = self._guard, self._guard.track.index
-        is_wrong = declaration.nid in self._judge.differing()
-        is_wrong = is_wrong or guard.track.differs(declaration.at, declaration.sums)
+        monitor, index = self._monitor, self._monitor.running_digest.index
+        is_wrong = declaration.nid in self._comparer.differing()
+        is_wrong = is_wrong or monitor.running_digest.differs(declaration.at, declaration.sums)
 
-        guard.forget()
+        monitor.forget()
         self._undecided_at = self._due_at = None
         self._warn_of_repair(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
@@ -313,8 +313,8 @@ class Repair:
             self._host.log_error(KEPT)
             is_wrong = False
         # Data that no majority had are served only when enough nodes have loaded them.
-        if guard.track.every and (is_wrong or not declaration.is_majority):
-            guard.hold(is_wrong)
+        if monitor.running_digest.every and (is_wrong or not declaration.is_majority):
+            monitor.hold(is_wrong)
 
         # Our data count, so write a snapshot. The overruled nodes need one, and without it our own
         # next start would run the culprit again, perhaps with another result.
@@ -329,7 +329,7 @@ class Repair:
         now = self._loop.time()
         if declaration.is_majority and not declaration.culprit:
             if now - self._outvoted_at < RECURS_MS / 1000:
-                guard.halt("data differ from the majority's again", lambda: declaration.text)
+                monitor.halt("data differ from the majority's again", lambda: declaration.text)
             self._outvoted_at = now
 
         # Clients may have seen our results, so keep a copy for the operator to inspect.

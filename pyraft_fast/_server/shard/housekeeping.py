@@ -21,7 +21,7 @@ from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.check_scheduler import CheckScheduler
-from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
@@ -55,7 +55,7 @@ class TimedParts(Protocol):
     roles: Roles
     clocks: Clocks
     availability: Availability
-    guard: Guard
+    monitor: DivergenceMonitor
     outcomes: OutcomeLog
     memory: Memory
     saving: SnapshotScheduler
@@ -112,7 +112,7 @@ class Housekeeping:
         parts.reader.sweep(now)
         parts.turn.settle()
 
-        held = parts.guard.sweep(polled_at - grace_seconds) or parts.state.is_loading
+        held = parts.monitor.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.sweep_soon()
 
@@ -129,7 +129,7 @@ class Housekeeping:
     def second_passed(self, peers: list[dict[str, Any]]) -> None:
         """Give each part its regular turn. `peers` has the other nodes' status from consensus."""
         parts = self._parts
-        parts.guard.tick()
+        parts.monitor.tick()
         self._repair.second_passed()
         if parts.state.is_whole():
             parts.outcomes.tick(parts.applier.index, parts.applier.term)
@@ -149,7 +149,7 @@ class Housekeeping:
         """Let the nodes compare large values in full from time to time, while all is well."""
         parts = self._parts
         is_current = parts.state.is_whole() and parts.availability.is_current
-        is_serving = is_current and parts.proposer.serving and not parts.guard.is_undecided
+        is_serving = is_current and parts.proposer.serving and not parts.monitor.is_undecided
         is_leader = parts.roles.current.role == "leader"
         self._checks.second_passed(is_serving, is_leader, parts.clocks.now_ms())
 

@@ -46,7 +46,7 @@ class Readiness:
         self._link = shard.link
         self._roles = shard.roles
         self._availability = shard.availability
-        self._guard = shard.guard
+        self._monitor = shard.monitor
         self._stall = shard.stall
         self._proposer = shard.proposer
         self._applier = shard.applier
@@ -173,7 +173,7 @@ class Readiness:
         """Describe how far a replay has come."""
         if self._receiving:
             return f"the node is {self._receiving}"
-        if self._guard.is_undecided:
+        if self._monitor.is_undecided:
             return "the node's data differ from another's, and no majority has confirmed them"
         if self._gate.loading:
             is_blocked = self._stall or self._versions.foreign

@@ -10,7 +10,7 @@ rare events. The work for every entry is in `turn`. Clients belong to the `Shard
 The other parts keep that safe:
 
     versions, stall         agree on what commands mean; stop before an entry that we cannot run
-    guard, outcomes, repair compare results with other nodes and with earlier runs, and mend them
+    monitor, outcomes, repair compare results with other nodes and with earlier runs, and mend them
     saving, loader          write and load snapshots
     roles, availability     know who leads, and whether commands may be taken now
     clocks, expiry, memory  keep the log's time; propose the removal of expired and evicted keys
@@ -52,8 +52,8 @@ from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.digests.guard import Guard
-from pyraft_fast._server.digests.judge import REPORT_PREFIX
+from pyraft_fast._server.digests.comparer import REPORT_PREFIX
+from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
@@ -157,7 +157,7 @@ class Shard:
         # Writes, the checks on their results, and reads
         router = BatchRouter(versions.executor.schema_checksums, self._send_to_leader)
         self.proposer = Proposer(loop, self.senders_to_flush, owner.resume, sweep_soon, router)
-        self.guard = Guard(
+        self.monitor = DivergenceMonitor(
             host,
             loop,
             settings,
@@ -174,7 +174,7 @@ class Shard:
         )
         self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, sweep_soon, system)
         stopwatch = self.dispatch_table.stopwatch
-        holder = self.guard.holder
+        holder = self.monitor.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
@@ -192,7 +192,7 @@ class Shard:
             self.read_queue,
             self.senders_to_flush,
             membership_changed=self._membership,
-            track=self.guard.track,
+            running_digest=self.monitor.running_digest,
             foreign=versions.foreign,
             has_others=lambda: versions.has_others,
             system=system,
@@ -225,7 +225,7 @@ class Shard:
             self.roles,
             versions,
             self.clocks,
-            self.guard,
+            self.monitor,
             self.stall,
             self.reader,
             sweep_soon,
@@ -336,7 +336,7 @@ class Shard:
         While the proposer is holding all writes until this very command is applied, the command has
         to bypass it.
         """
-        is_urgent = self.guard.is_undecided and words[0] in AGREEMENT_ENTRIES
+        is_urgent = self.monitor.is_undecided and words[0] in AGREEMENT_ENTRIES
         if self._host.store.level < LEVEL_MIN or is_urgent:
             self.link.propose_control(words)
         else:
@@ -404,7 +404,7 @@ class Shard:
         if ready.cluster:
             self.versions.begin(ready.cluster)
         self.applier.incarnation = ready.incarnation
-        if self.guard.track.every:
+        if self.monitor.running_digest.every:
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
             self.applier.check_with(self.outcomes)
 
@@ -462,7 +462,7 @@ class Shard:
             for part in (self.takeover, self.supervisor, self.versions, census):
                 if part is not None and part.receive(nid, note):
                     return
-        self.guard.receive(nid, note)
+        self.monitor.receive(nid, note)
 
     def _ended(self, how: str) -> None:
         """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""
@@ -507,7 +507,7 @@ class Shard:
 
     def _membership(self) -> None:
         members = self.applier.members
-        self.guard.members(members)
+        self.monitor.members(members)
         self.versions.members(members)
         self.clocks.voters = sum(member.role == "voter" for member in members.members)
         self.read_queue.set_voters(self.clocks.voters)
@@ -536,7 +536,7 @@ class Shard:
         """The data are wrong: no answer that is under way may leave."""
         self.reader.gate.loading = True
         self.proposer.sweep(math.inf)
-        self.guard.stop()
+        self.monitor.stop()
         self._owner.halt()
 
     # Snapshots
@@ -549,7 +549,7 @@ class Shard:
     def _load_ended(self, consensus: Consensus | None) -> None:
         self.state.is_loading = False
         self.stall.end()
-        self.guard.forget()
+        self.monitor.forget()
         self.dispatch_table.waits.all_touched()
         self._replaced()
         shared_settings.adopt(self._host)

@@ -19,7 +19,7 @@ cdef class Turn:
     cdef Applier _applier
     cdef Queue _taken
     cdef MachineWriteDriver _machine_writes
-    cdef object _monotonic, _store, _lock, _guard, _track, _stall, _deadline
+    cdef object _monotonic, _store, _lock, _monitor, _running_digest, _stall, _deadline
     cdef object _expiry, _saving, _changes, _channels, _outcomes, _dispatch_table
     cdef object _roles, _availability, _loader, _apply_failed
 

@@ -2,7 +2,7 @@
 
 Entries and confirmations of reads arrive as *records* in the *ring*, a queue in shared memory. The
 shard calls `drain` when there are new ones. Applying stops after 10 ms, so that a backlog does not
-keep the node from its sockets. No reply leaves before the *guard*, which compares results between
+keep the node from its sockets. No reply leaves before the *monitor*, which compares results between
 nodes, has seen its entry.
 
 Applying pauses while a snapshot is loaded, and during a *stall*, in which the node waits in front
@@ -30,7 +30,7 @@ from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.consensus import Consensus
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.dispatch.interfaces import BlockedClients
 from pyraft_fast._server.dispatch.requester import Requester, flush_all
@@ -54,7 +54,7 @@ class TurnParts(Protocol):
     state: ShardState
     senders_to_flush: list[Requester]
     dispatch_table: DispatchTable
-    guard: Guard
+    monitor: DivergenceMonitor
     stall: ApplyStall
     outcomes: OutcomeLog
     read_queue: ReadQueue
@@ -91,8 +91,8 @@ class Turn:
         self._availability = shard.availability
         self._loader = shard.loader
         self._apply_failed = shard.apply_failed
-        self._guard = shard.guard
-        self._track = shard.guard.track
+        self._monitor = shard.monitor
+        self._running_digest = shard.monitor.running_digest
         self._stall = shard.stall
         self._machine_writes = shard.machine_writes
         self._expiry = shard.expiry
@@ -166,11 +166,12 @@ class Turn:
         index = self._applier.index
         consensus = self._state.consensus
         has_entries = consensus is not None and not self._confirm_reads(consensus)
-        if has_entries or self._track.needs_guard:
+        if has_entries or self._running_digest.needs_monitor:
             with self._lock:  # the program's threads see no entry before it is checked
                 self._apply_slice()
-                if self._track.needs_guard:  # outcomes are checked before any answer leaves
-                    self._guard.turn()
+                # Outcomes are checked before any answer leaves.
+                if self._running_digest.needs_monitor:
+                    self._monitor.turn()
             if self._state.is_halted:
                 return
 
@@ -242,7 +243,7 @@ class Turn:
             except Exception as error:
                 self._apply_failed(error)
             if not self._state.has_failed:
-                self._guard.turn()
+                self._monitor.turn()
 
     def _drain_some(self, consensus: Consensus, until: float) -> bool:
         """Apply one portion of the ring. Returns False if nothing more can be applied."""

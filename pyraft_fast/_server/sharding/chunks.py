@@ -94,6 +94,7 @@ def _is_long(value: Any) -> bool:
     """Whether a collection is too large to pack at once, judged by its first item."""
     if type(value) not in COLLECTIONS or not len(value):
         return False
+    first: Sequence[object]
     if type(value) is Stream:
         first = value.entries.first()[1:]
     elif isinstance(value, dict):

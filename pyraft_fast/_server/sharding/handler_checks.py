@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler, layout_of
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.state.agreement import Meaning, key_of
+from pyraft_fast._commands.state.agreement import HandlerVersion, key_of
 from pyraft_fast._commands.state.rules import CHECKED_WRAPPERS, GROUPED_HANDLERS
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast.errors import TryAgain
 
 # Each write has its version in force. Nodes do not agree on reads, which have None.
-UsableHandlers = dict[str, Meaning | None]
+UsableHandlers = dict[str, HandlerVersion | None]
 
 
 def own_handlers(replica: Replica) -> dict[str, CommandSpec]:
@@ -38,7 +38,7 @@ def usable_handlers(replica: Replica) -> UsableHandlers:
         if layout_of(spec) and not spec.logged:
             usable[name] = None
     for name, meaning in replica.router.store.agreement.commands.items():
-        if isinstance(meaning, Meaning) and meaning.layout:
+        if isinstance(meaning, HandlerVersion) and meaning.layout:
             usable[name] = meaning
     return usable
 
@@ -77,7 +77,7 @@ async def _check_wrappers(replica: Replica, links: Links, target: int) -> None:
         )
 
 
-def _fits(ours: Meaning | None, theirs: Meaning | None) -> bool:
+def _fits(ours: HandlerVersion | None, theirs: HandlerVersion | None) -> bool:
     if ours is None:
         return True
     return theirs is not None and ours.is_same(theirs) and ours.layout == theirs.layout

@@ -14,7 +14,7 @@ from pyraft_fast._commands.handlers.key_layouts import (
     layout_of,
 )
 from pyraft_fast._commands.spec import WRITE, CommandSpec, not_in_groups
-from pyraft_fast._commands.state.agreement import KeyLayout, Meaning, key_of
+from pyraft_fast._commands.state.agreement import HandlerVersion, KeyLayout, key_of
 from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.state.watches import WATCH
@@ -130,7 +130,7 @@ def _checked_handler(router: Router, spec: CommandSpec, run: Handler) -> Handler
 
 def _check_handler_once(router: Router, name: str, words: Words) -> None:
     """Only the group that serves a write's slot knows whether RAFT.ONCE has run it before."""
-    if not isinstance(router.store.agreement.commands[name], Meaning):
+    if not isinstance(router.store.agreement.commands[name], HandlerVersion):
         raise TryAgain(f"'{name}' can be used when all nodes run the same program")
     slot = router.slot_of_write(inner_command(words))
     router.check(slot)

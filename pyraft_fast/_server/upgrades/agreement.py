@@ -28,7 +28,7 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
 from msgspec import Meta, Struct
 
 from pyraft_fast._base.serialization import convert
-from pyraft_fast._commands.state.agreement import Agreement, KeyLayout, Lacking, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion, KeyLayout, Lacking
 from pyraft_fast._commands.state.rules import COUNTED_SOURCES, GROUPED_HANDLERS, NAMED_SOURCES
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
@@ -39,8 +39,8 @@ PROGRAM_NOTE: Final = 3
 NOTE_VERSION: Final = 2
 
 T = TypeVar("T")
-Offers: TypeAlias = Mapping[str, tuple[Meaning, ...]]
-Commands: TypeAlias = Mapping[str, Meaning | Lacking]
+Offers: TypeAlias = Mapping[str, tuple[HandlerVersion, ...]]
+Commands: TypeAlias = Mapping[str, HandlerVersion | Lacking]
 
 
 class Program(NamedTuple):
@@ -96,21 +96,24 @@ def encode(program: Program) -> bytes:
     of the note. So each further field travels there, as a list with one value for each version.
     """
     offers = {
-        name: [[meaning.version, meaning.code, meaning.stated] for meaning in offer]
+        name: [
+            [handler_version.version, handler_version.code, handler_version.stated]
+            for handler_version in offer
+        ]
         for name, offer in program.offers.items()
     }
     machines = {
         name: [[version, *offer] for version, offer in known.items()]
         for name, known in program.machines.items()
     }
-    versions = [meaning for offer in program.offers.values() for meaning in offer]
-    reaches = [meaning.reach for meaning in versions]
+    versions = [handler_version for offer in program.offers.values() for handler_version in offer]
+    reaches = [handler_version.reach for handler_version in versions]
     fields = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
     optional: list[Any] = [
         [*program.unheard],
-        [[*meaning.layout] or None for meaning in versions],
-        [meaning.source for meaning in versions],
-        [meaning.named_source for meaning in versions],
+        [[*handler_version.layout] or None for handler_version in versions],
+        [handler_version.source for handler_version in versions],
+        [handler_version.named_source for handler_version in versions],
     ]
 
     # A list of zeros means the same as an empty or missing one, and may not fit into the note.
@@ -136,7 +139,9 @@ def decode(note: bytes) -> Program | None:
     layouts = (layout or () for layout in body.layouts)
     offers = {
         name: tuple(
-            Meaning(*fields, next(reaches, 0), next(layouts, ()), next(sources, 0), next(named, 0))
+            HandlerVersion(
+                *fields, next(reaches, 0), next(layouts, ()), next(sources, 0), next(named, 0)
+            )
             for fields in offer
         )
         for name, offer in body.offers.items()
@@ -158,36 +163,44 @@ def decode(note: bytes) -> Program | None:
     )
 
 
-def without_names(offers: Offers) -> dict[str, tuple[Meaning, ...]]:
+def without_names(offers: Offers) -> dict[str, tuple[HandlerVersion, ...]]:
     """Drop `named_source` from the offers, which levels below 10 do not have."""
-    return {name: tuple(map(Meaning.without_names, offer)) for name, offer in offers.items()}
+    return {name: tuple(map(HandlerVersion.without_names, offer)) for name, offer in offers.items()}
 
 
-def without_sources(offers: Offers) -> dict[str, tuple[Meaning, ...]]:
+def without_sources(offers: Offers) -> dict[str, tuple[HandlerVersion, ...]]:
     """Drop `source` and `named_source` from the offers, which levels below 9 do not have."""
-    return {name: tuple(map(Meaning.without_source, offer)) for name, offer in offers.items()}
+    return {
+        name: tuple(map(HandlerVersion.without_source, offer)) for name, offer in offers.items()
+    }
 
 
-def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:
+def can(offer: tuple[HandlerVersion, ...], wanted: HandlerVersion) -> bool:
     """Whether one of the versions in a node's `offer` matches `wanted`."""
-    return any(meaning.is_same(wanted) for meaning in offer)
+    return any(handler_version.is_same(wanted) for handler_version in offer)
 
 
-def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | Lacking:
+def common(
+    offers: Mapping[str, tuple[HandlerVersion, ...]], first: str
+) -> HandlerVersion | Lacking:
     """Return the newest version of a command that all nodes can run, or the nodes in the way.
 
     `offers` is by node id. Among versions with the same number, that of node `first` is preferred.
     """
     order = sorted(offers, key=lambda nid: (nid != first, nid))
-    known = [meaning for nid in order for meaning in offers[nid]]
+    known = [handler_version for nid in order for handler_version in offers[nid]]
 
     # A stated version matches any code with its number. Suppose node 1 states version 1, and nodes
     # 2 and 3 have two different handlers that state none, and so count as version 1. Both would
     # match node 1's offer. So in that case only the fingerprints are candidates.
-    unstated = {meaning.version for meaning in known if not meaning.stated}
-    known = [meaning for meaning in known if not (meaning.stated and meaning.version in unstated)]
+    unstated = {handler_version.version for handler_version in known if not handler_version.stated}
+    known = [
+        handler_version
+        for handler_version in known
+        if not (handler_version.stated and handler_version.version in unstated)
+    ]
 
-    for candidate in sorted(known, key=lambda meaning: -meaning.version):
+    for candidate in sorted(known, key=lambda handler_version: -handler_version.version):
         if all(can(offer, candidate) for offer in offers.values()):
             return candidate
 
@@ -217,62 +230,74 @@ def next_agreement(
         offers = {nid: without_names(offered) for nid, offered in offers.items()}
 
     commands = agree(handlers(current.commands), offers, silent, me)
-    for name, meaning in commands.items():
-        if isinstance(meaning, Meaning):
-            layout = _next_layout(name, meaning, offers) if level >= GROUPED_HANDLERS else ()
-            commands[name] = meaning._replace(layout=layout)
+    for name, handler_version in commands.items():
+        if isinstance(handler_version, HandlerVersion):
+            layout = (
+                _next_layout(name, handler_version, offers) if level >= GROUPED_HANDLERS else ()
+            )
+            commands[name] = handler_version._replace(layout=layout)
     changed = current._replace(level=level, commands=commands)
     return None if changed == current else changed
 
 
-def _next_layout(name: str, meaning: Meaning, programs: Mapping[str, Offers]) -> KeyLayout:
+def _next_layout(
+    name: str, handler_version: HandlerVersion, programs: Mapping[str, Offers]
+) -> KeyLayout:
     """Choose the key layout for an agreed version.
 
     A version that has a layout keeps it until all active nodes state the same new one.
     """
     layouts = set()
     for program in programs.values():
-        matching = [offered for offered in program.get(name, ()) if offered.is_same(meaning)]
+        matching = [
+            offered for offered in program.get(name, ()) if offered.is_same(handler_version)
+        ]
         if matching:
             layouts.add(matching[0].layout)
-    if len(layouts) > 1 and meaning.layout:
-        return meaning.layout
-    return max(layouts, default=meaning.layout)
+    if len(layouts) > 1 and handler_version.layout:
+        return handler_version.layout
+    return max(layouts, default=handler_version.layout)
 
 
-def _is_settled(meaning: Meaning, best: Meaning, offers: Mapping[str, tuple[Meaning, ...]]) -> bool:
+def _is_settled(
+    handler_version: HandlerVersion,
+    best: HandlerVersion,
+    offers: Mapping[str, tuple[HandlerVersion, ...]],
+) -> bool:
     """Whether the agreed version can stay as it is, rather than be replaced with `best`.
 
     Even the same version is replaced if `best` has a kind of fingerprint that it lacks, as happens
     after the level has risen.
     """
-    if not best.is_same(meaning) or (best.reach and not meaning.reach):
+    if not best.is_same(handler_version) or (best.reach and not handler_version.reach):
         return False
-    if not best.source or meaning.stated:
+    if not best.source or handler_version.stated:
         return True
-    if best.named_source and not meaning.named_source:
+    if best.named_source and not handler_version.named_source:
         return False
 
     # A new Python can change `reach` while `source` stays the same. A replay falls back on `reach`
     # (`Versions.may_be_unchanged`), so we renew it when no node has the agreed one any more.
-    is_reach_current = any(can(offer, meaning.without_source()) for offer in offers.values())
-    return bool(meaning.source) and is_reach_current
+    is_reach_current = any(
+        can(offer, handler_version.without_source()) for offer in offers.values()
+    )
+    return bool(handler_version.source) and is_reach_current
 
 
-def _is_from_level_8(meaning: Meaning) -> bool:
+def _is_from_level_8(handler_version: HandlerVersion) -> bool:
     """Whether a version is identified by `reach`, because it was agreed before level 9."""
-    return bool(meaning.reach) and not (meaning.source or meaning.stated)
+    return bool(handler_version.reach) and not (handler_version.source or handler_version.stated)
 
 
 def agree(
     now: Commands, programs: Mapping[str, Offers], silent: Lacking, me: str
-) -> dict[str, Meaning | Lacking]:
+) -> dict[str, HandlerVersion | Lacking]:
     """Return the next agreement's commands, given those of `now` and the active nodes' offers.
 
     No new command or version is allowed until the `silent` nodes have reported.
     """
     offered_names = {name for program in programs.values() for name in program}
-    commands: dict[str, Meaning | Lacking] = {}
+    commands: dict[str, HandlerVersion | Lacking] = {}
     for name in sorted(offered_names | now.keys()):
         if name in offered_names:
             offers = {nid: program.get(name, ()) for nid, program in programs.items()}
@@ -285,22 +310,24 @@ def agree(
 
 
 def _next_version(
-    current: Meaning | Lacking | None,
-    offers: Mapping[str, tuple[Meaning, ...]],
+    current: HandlerVersion | Lacking | None,
+    offers: Mapping[str, tuple[HandlerVersion, ...]],
     silent: Lacking,
     me: str,
-) -> Meaning | Lacking | None:
+) -> HandlerVersion | Lacking | None:
     """Decide on one command, given its `offers` by node. None means that it is not listed."""
     best = common(offers, me)
-    if isinstance(current, Meaning) and all(can(offer, current) for offer in offers.values()):
-        if isinstance(best, Meaning):
+    if isinstance(current, HandlerVersion) and all(
+        can(offer, current) for offer in offers.values()
+    ):
+        if isinstance(best, HandlerVersion):
             return current if silent or _is_settled(current, best, offers) else best
         if _is_from_level_8(current):
             # The nodes differ only by the more exact fingerprints of a higher level. Raising the
             # level must not refuse a command that has worked so far.
             return current
 
-    if isinstance(best, Meaning) and silent:
+    if isinstance(best, HandlerVersion) and silent:
         # The active nodes could switch to `best`, but the silent ones may lack it.
         return None if current is None else silent
     return best

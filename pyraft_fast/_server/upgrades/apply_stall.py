@@ -25,7 +25,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
-from pyraft_fast._commands.state.agreement import Meaning, key_of
+from pyraft_fast._commands.state.agreement import HandlerVersion, key_of
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.targets import SYSTEM_TARGET, worker_of
 from pyraft_fast._native import _entry
@@ -41,7 +41,7 @@ ALONE_SECONDS: Final = 5.0  # before a node without others gives up
 ACCEPT: Final = (
     "Or accept the new results in place of the acknowledged ones: start with --accept-changes"
 )
-UNSTATED: Final = Meaning(1, 0, False)  # for `lacking`, if the version is not known
+UNSTATED: Final = HandlerVersion(1, 0, False)  # for `lacking`, if the version is not known
 
 
 def dev_advice(can_go_on: bool) -> str:
@@ -52,7 +52,7 @@ def dev_advice(can_go_on: bool) -> str:
     return ACCEPT_ADVICE if can_go_on else PUT_BACK_ADVICE
 
 
-def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meaning]) -> None:
+def check_known(index: int, record: bytes | memoryview, foreign: dict[str, HandlerVersion]) -> None:
     """Raise CannotApply if an entry has one of the commands that only other nodes can run.
 
     This looks inside transactions and wrapped commands too. It runs before the entry is applied,

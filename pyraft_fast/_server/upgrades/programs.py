@@ -20,7 +20,7 @@ from pyraft_fast._commands.handlers.signatures import HandlerSignature
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.sources.handlers import source_of
 from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
-from pyraft_fast._commands.state.agreement import Meaning, key_of
+from pyraft_fast._commands.state.agreement import HandlerVersion, key_of
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import RaftException
 
@@ -62,13 +62,15 @@ class CannotApply(RaftException):
         self.cure = cure
 
 
-def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> CannotApply:
+def lacking(
+    index: int, name: str, handler_version: HandlerVersion, is_begun: bool = False
+) -> CannotApply:
     """The error for an entry with a command that this program does not have."""
     what = name if name.startswith("machine ") else f"handler {name!r}"
     text = (
-        f"entry {index} of the log needs version {meaning.version} of {what}, and "
+        f"entry {index} of the log needs version {handler_version.version} of {what}, and "
         "this program does not have it"
-        if meaning.stated
+        if handler_version.stated
         else f"entry {index} of the log needs handler {name!r} as it was then, and this "
         "program does not have it, or with other code"
     )
@@ -80,7 +82,7 @@ def has_command(keys: Iterable[str], name: str) -> bool:
     return any(f":{key}".endswith(f":{name}") for key in keys)
 
 
-def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
+def handler_version_of(function: Function, version: int, is_stated: bool) -> HandlerVersion:
     """Describe a version of a handler by its two older fingerprints, `code` and `reach`."""
     codes = declared(function).codes
     code, reach = (fingerprint(function), reach_of(function)) if codes is None else codes()
@@ -88,23 +90,25 @@ def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
     # fingerprints leave out. So we add 1 to them, within 32 bits and avoiding 0 (unknown).
     if reach and declared(function).in_callers_database:
         code, reach = code % (2**32 - 1) + 1, reach % (2**32 - 1) + 1
-    return Meaning(version, code, is_stated, reach)
+    return HandlerVersion(version, code, is_stated, reach)
 
 
 def _offer_of(
     spec: CommandSpec, function: Function, version: int, is_stated: bool
-) -> tuple[Meaning, Definitions]:
+) -> tuple[HandlerVersion, Definitions]:
     """Describe a version in full, with all its fingerprints and the positions of its keys.
 
     Also return the checksum of each definition that it depends on, so that `pyraft-fast versions`
     can say what was edited. Machines and stated versions are not compared by source, and have none.
     """
-    meaning = meaning_of(function, version, is_stated)
+    handler_version = handler_version_of(function, version, is_stated)
     definitions: Definitions = {}
     if not (spec.machine or is_stated):
         source = source_of(declared(function).adapts or function, _declarations(function))
         definitions = source.checksums_by_name
-        meaning = meaning._replace(source=source.checksum, named_source=source.named_checksum)
+        handler_version = handler_version._replace(
+            source=source.checksum, named_source=source.named_checksum
+        )
         if source.guesses:
             logger.warning(
                 "handler %r gets code or values in a way that cannot be followed, so its code "
@@ -117,7 +121,7 @@ def _offer_of(
     # An earlier version may have its keys in other arguments than the current one.
     if function is not spec.function:
         spec = spec_for(spec.name, function, WRITE, spec.least, spec.most)
-    return meaning._replace(layout=layout_of(spec)), definitions
+    return handler_version._replace(layout=layout_of(spec)), definitions
 
 
 def _declarations(function: Function) -> list[object]:
@@ -140,15 +144,15 @@ class Functions:
 
     def __init__(self, worker_map: Mapping[int, Any]) -> None:
         self._worker_map = worker_map
-        self._known: dict[str, list[tuple[Meaning, Function]]] = {}
+        self._known: dict[str, list[tuple[HandlerVersion, Function]]] = {}
         self.definitions: dict[str, Definitions] = {}  # of each command's preferred function
 
-    def scan(self) -> dict[str, tuple[Meaning, ...]]:
+    def scan(self) -> dict[str, tuple[HandlerVersion, ...]]:
         """Reread the handler tables, and return each command's versions, preferred first.
 
         A removed handler is no longer offered, but can still run log entries.
         """
-        offers: dict[str, tuple[Meaning, ...]] = {}
+        offers: dict[str, tuple[HandlerVersion, ...]] = {}
         for worker_offset, worker in list(self._worker_map.items()):
             for spec in worker.table.own_specs():
                 if spec.logged:
@@ -156,17 +160,17 @@ class Functions:
                     offers[key] = self._register(key, spec)
         return offers
 
-    def _register(self, key: str, spec: CommandSpec) -> tuple[Meaning, ...]:
+    def _register(self, key: str, spec: CommandSpec) -> tuple[HandlerVersion, ...]:
         """Record a command's current function, and return all its versions, preferred first."""
         function = spec.function
         known = self._known.setdefault(key, [])
         if known and known[0][1] is function:
-            return tuple(meaning for meaning, _ in known)
+            return tuple(handler_version for handler_version, _ in known)
 
         stated = declared(function).stated
         if stated is None:
-            meaning, self.definitions[key] = _offer_of(spec, function, 1, False)
-            now = [(meaning, function)]
+            handler_version, self.definitions[key] = _offer_of(spec, function, 1, False)
+            now = [(handler_version, function)]
         else:
             self.definitions.pop(key, None)
             functions = {**stated.earlier, stated.number: function}
@@ -177,12 +181,12 @@ class Functions:
 
         before = [pair for pair in known if pair[0] not in dict(now)]
         known[:] = [*now, *before[:REPLACED_MAX]]
-        return tuple(meaning for meaning, _ in known)
+        return tuple(handler_version for handler_version, _ in known)
 
-    def find(self, key: str, meaning: Meaning) -> Function | None:
+    def find(self, key: str, handler_version: HandlerVersion) -> Function | None:
         """The function for this version of a command, or None."""
         for known, function in self._known.get(key, ()):
-            if known.is_same(meaning):
+            if known.is_same(handler_version):
                 return function
         return None
 

@@ -46,8 +46,8 @@ from pyraft_fast._commands.state.agreement import (
     LEVEL_MIN,
     NEEDS_RELEASE,
     Agreement,
+    HandlerVersion,
     Lacking,
-    Meaning,
     key_of,
     read_agreement,
     unpinned,
@@ -188,15 +188,15 @@ class Versions:
         self.owner = owner
         self._functions = Functions(host.worker_map)
         self.mine = Program(LEVEL, {})
-        self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
+        self.foreign: dict[str, HandlerVersion] = {}  # agreed on, and not in this program
 
         # The ways in which the log may run with other code than the agreed version.
         self.accepts_changes = False  # `--accept-changes`; by itself, only for a single node
         self.is_lenient = False  # changes are accepted until this node has caught up
         self._is_comparing = False  # see `set_comparing`
-        self.accepted: dict[str, Meaning] = {}  # agreed versions that newer code replaces
+        self.accepted: dict[str, HandlerVersion] = {}  # agreed versions that newer code replaces
         self.surely_edited: set[str] = set()  # those of them that differ in code that they name
-        self.on_trial: dict[str, Meaning] = {}  # agreed versions whose edits are on trial
+        self.on_trial: dict[str, HandlerVersion] = {}  # agreed versions whose edits are on trial
 
         self._leads = False
         self.databases = COUNT_FIRST  # how many this node's settings ask for
@@ -242,12 +242,16 @@ class Versions:
         That is so if its own code, and all that it refers to by name, is unchanged (`reach`). The
         edit then lies in source that only the wider fingerprint `source` covers.
         """
-        meaning = self.foreign.get(key)
-        return meaning is not None and self._find_similar(key, meaning) is not None
+        handler_version = self.foreign.get(key)
+        return handler_version is not None and self._find_similar(key, handler_version) is not None
 
-    def _find_similar(self, key: str, meaning: Meaning) -> Function | None:
+    def _find_similar(self, key: str, handler_version: HandlerVersion) -> Function | None:
         """Find a function that matches a version if the fingerprint `source` is ignored."""
-        return self._functions.find(key, meaning.without_source()) if meaning.source else None
+        return (
+            self._functions.find(key, handler_version.without_source())
+            if handler_version.source
+            else None
+        )
 
     def begin_trial(self) -> None:
         """Let the handlers that `may_be_unchanged` run the log, while their outcomes match."""
@@ -322,10 +326,13 @@ class Versions:
 
         had_foreign = bool(self.foreign)
         self.foreign.clear()  # in place, because the applier holds a reference
-        for key, meaning in self._in_force().items():
-            if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
-                self.foreign[key] = meaning
-                self._warn_if_edited(key, meaning)
+        for key, handler_version in self._in_force().items():
+            if (
+                isinstance(handler_version, HandlerVersion)
+                and self._find(key, handler_version) is None
+            ):
+                self.foreign[key] = handler_version
+                self._warn_if_edited(key, handler_version)
         if had_foreign != bool(self.foreign):
             self.owner.update_loading()
 
@@ -339,7 +346,7 @@ class Versions:
         for warning in self.machines.warnings():
             self._warn(warning)
 
-    def _warn_if_edited(self, key: str, agreed: Meaning) -> None:
+    def _warn_if_edited(self, key: str, agreed: HandlerVersion) -> None:
         """Warn if a handler is foreign because it was edited without a new version number."""
         numbers = [offered.version for offered in self.mine.offers.get(key, ())]
         may_run = is_under_dev() or self.may_be_unchanged(key)
@@ -350,28 +357,32 @@ class Versions:
                 "code; if it changes the data differently, give it a new version"
             )
 
-    def _in_force(self) -> Mapping[str, Meaning | Lacking]:
+    def _in_force(self) -> Mapping[str, HandlerVersion | Lacking]:
         return self.host.store.agreement.commands
 
-    def _fits(self, key: str, meaning: Meaning) -> bool:
+    def _fits(self, key: str, handler_version: HandlerVersion) -> bool:
         """False for the command of a class that does not fit the stored state."""
-        offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(meaning.version)
+        offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(
+            handler_version.version
+        )
         return offer is None or offer.is_usable
 
-    def _find(self, key: str, meaning: Meaning) -> Function | None:
+    def _find(self, key: str, handler_version: HandlerVersion) -> Function | None:
         """The function for the agreed version of a command, or None.
 
         Where other code is allowed, this falls back on it. If it takes the newest function, it
         records that in `accepted`.
         """
-        function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
-        if function is None and self.on_trial.get(key) == meaning:
-            function = self._find_similar(key, meaning)
+        function = (
+            self._functions.find(key, handler_version) if self._fits(key, handler_version) else None
+        )
+        if function is None and self.on_trial.get(key) == handler_version:
+            function = self._find_similar(key, handler_version)
         if function is None and (self.may_accept or self._is_compared(key)):
             function = self._functions.newest(key)
             if function is not None:
-                self.accepted[key] = meaning
-                if self._find_similar(key, meaning) is None:
+                self.accepted[key] = handler_version
+                if self._find_similar(key, handler_version) is None:
                     self.surely_edited.add(key)
         return function
 
@@ -455,7 +466,10 @@ class Versions:
         for name, offer in program.offers.items():
             if self.machines.machine_of(name):
                 continue
-            mine = {meaning.version: meaning for meaning in self.mine.offers.get(name, ())}
+            mine = {
+                handler_version.version: handler_version
+                for handler_version in self.mine.offers.get(name, ())
+            }
             for theirs in offer:
                 own = mine.get(theirs.version)
                 if own is not None and not own.has_code_of(theirs):
@@ -634,25 +648,32 @@ class Versions:
             "level": agreement.level,
             "nodes": dict(sorted({**levels, self.host.nid: LEVEL}.items())),
             "handlers": {
-                key: meaning.version
-                for key, meaning in commands
-                if isinstance(meaning, Meaning) and not self.machines.machine_of(key)
+                key: handler_version.version
+                for key, handler_version in commands
+                if isinstance(handler_version, HandlerVersion) and not self.machines.machine_of(key)
             },
             "definitions": {
                 key: dict(self._functions.definitions.get(key, {}))
-                for key, meaning in commands
-                if isinstance(meaning, Meaning) and can(self.mine.offers.get(key, ())[:1], meaning)
+                for key, handler_version in commands
+                if isinstance(handler_version, HandlerVersion)
+                and can(self.mine.offers.get(key, ())[:1], handler_version)
             },
             "stated_versions": {key: self._stated_by_all(key) for key in agreement.commands},
             "refused": {
-                key: [*meaning] for key, meaning in commands if not isinstance(meaning, Meaning)
+                key: [*handler_version]
+                for key, handler_version in commands
+                if not isinstance(handler_version, HandlerVersion)
             },
         }
 
     def _stated_by_all(self, key: str) -> list[int]:
         """The versions of a handler that every active node declares with `@version`."""
         by_node = [
-            {meaning.version for meaning in program.offers.get(key, ()) if meaning.stated}
+            {
+                handler_version.version
+                for handler_version in program.offers.get(key, ())
+                if handler_version.stated
+            }
             for program in self._active_programs()[0].values()
         ]
         return sorted(set.intersection(*by_node))
@@ -677,21 +698,23 @@ class Versions:
 
         # Our preferred version may not be agreed yet, as when the program has just added the
         # handler. If the next agreement allows the command, we put that into the log ahead of it.
-        meaning = agreement.commands.get(key)
-        if not isinstance(meaning, Meaning) or not can(self.mine.offers[key][:1], meaning):
+        handler_version = agreement.commands.get(key)
+        if not isinstance(handler_version, HandlerVersion) or not can(
+            self.mine.offers[key][:1], handler_version
+        ):
             changed = self._next(agreement)
-            if changed is not None and isinstance(changed.commands.get(key), Meaning):
+            if changed is not None and isinstance(changed.commands.get(key), HandlerVersion):
                 self._offer(agreement, changed)
-                meaning = changed.commands[key]
-        if isinstance(meaning, Meaning):
-            return self._functions.find(key, meaning) or refusal(name, [self.host.nid])
-        return refusal(name, meaning or self._nodes_without(key))
+                handler_version = changed.commands[key]
+        if isinstance(handler_version, HandlerVersion):
+            return self._functions.find(key, handler_version) or refusal(name, [self.host.nid])
+        return refusal(name, handler_version or self._nodes_without(key))
 
     def _dispatch_to_machine(self, key: str, newest: Function) -> Function | RaftException:
         """Like `dispatch`, for a machine's write, which the leader's write pipeline will run."""
         if not self.peers.members and self.machines.is_due:
             return newest  # the migration goes into the log first
-        active = Meaning(self.machines.active_version(key), 0, True)
+        active = HandlerVersion(self.machines.active_version(key), 0, True)
         return self.machines.refusal(key) or self._functions.find(key, active) or newest
 
     def is_computed(self, target: int, name: str) -> bool:
@@ -747,15 +770,15 @@ class Versions:
 
         low = name.lower()
         key = key_of(target, low)
-        meaning = agreement.commands.get(key)
-        if isinstance(meaning, Meaning):
-            self.used[key] = meaning.version
-            return self._find(key, meaning)
+        handler_version = agreement.commands.get(key)
+        if isinstance(handler_version, HandlerVersion):
+            self.used[key] = handler_version.version
+            return self._find(key, handler_version)
 
         # The agreement has no version, so this is a built-in command, or else it is refused.
         ours = SPECS.get(low)
         if (
-            meaning is None
+            handler_version is None
             and ours is not None
             and ours.kind != CONNECTION
             and ours.level <= agreement.level
@@ -764,7 +787,7 @@ class Versions:
 
         def refused(node: object, words: Words) -> None:
             # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
-            raise TryAgain(str(self.machines.refusal(key) or refusal(low, meaning or ())))
+            raise TryAgain(str(self.machines.refusal(key) or refusal(low, handler_version or ())))
 
         mark(refused, source=Source.BUILT_IN)
         return refused
@@ -775,8 +798,10 @@ class Versions:
         # The name is MIGRATE, which may be followed by a machine and its version.
         _, machine, version, *_ = *name.split(), "", "0"
         if function is None:
-            meaning = Meaning(int(version), 0, True)
-            raise lacking(self.host.store.version, f"machine {machine!r}", meaning, is_begun=True)
+            handler_version = HandlerVersion(int(version), 0, True)
+            raise lacking(
+                self.host.store.version, f"machine {machine!r}", handler_version, is_begun=True
+            )
         if machine:
             self.used[f"{machine}.{MIGRATE}"] = int(version)
         return function
@@ -793,7 +818,8 @@ class Versions:
         keys = [key for key in self.mine.offers if not self.machines.machine_of(key)]
         known = [agreement.commands.get(key, ()) for key in keys]
         return any(
-            not isinstance(meaning, Meaning) and silent.issuperset(meaning) for meaning in known
+            not isinstance(handler_version, HandlerVersion) and silent.issuperset(handler_version)
+            for handler_version in known
         )
 
     def info(self) -> dict[str, object]:
@@ -801,7 +827,9 @@ class Versions:
         processors = {self.peers.program_of(nid).processor for nid in self.peers.members}
         agreement = self.host.store.agreement
         refused = [
-            name for name, meaning in agreement.commands.items() if not isinstance(meaning, Meaning)
+            name
+            for name, handler_version in agreement.commands.items()
+            if not isinstance(handler_version, HandlerVersion)
         ]
         return {
             "level": agreement.level,

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, Meaning
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, HandlerVersion
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
@@ -37,7 +37,7 @@ class HandlerRollout(NamedTuple):
         running, stated = report.get("definitions", {}), report.get("stated_versions", {})
         return cls(len(report["nodes"]) == 1, running, planned, stated)
 
-    def can_fall_back(self, name: str, offer: Sequence[Meaning]) -> bool:
+    def can_fall_back(self, name: str, offer: Sequence[HandlerVersion]) -> bool:
         """Whether the nodes still have an offered version in `earlier`, as in a rollback."""
         return any(meaning.version in self.stated_versions.get(name, ()) for meaning in offer)
 
@@ -191,7 +191,7 @@ def _handlers(
             continue
         elif meaning is None:
             changes.append(f"{name} is new, and can be called once all nodes have it")
-        elif not isinstance(meaning, Meaning):
+        elif not isinstance(meaning, HandlerVersion):
             warnings.append(f"{name} is refused already, until all nodes have the same code for it")
         elif not (can(offers[name], meaning) or rollout.can_fall_back(name, offers[name])):
             difference, remedy = _explain(name, meaning, offers[name][0], rollout)
@@ -204,7 +204,9 @@ def _handlers(
     return changes, warnings, refused
 
 
-def _explain(name: str, old: Meaning, new: Meaning, rollout: HandlerRollout) -> tuple[str, str]:
+def _explain(
+    name: str, old: HandlerVersion, new: HandlerVersion, rollout: HandlerRollout
+) -> tuple[str, str]:
     """Say why the new program cannot run the agreed version of a handler, and what to do."""
     if new.version != old.version:
         difference = f"{name} has version {new.version}, and lacks version {old.version}"

@@ -21,7 +21,7 @@ from pyraft_fast._native._entry import header
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents
-from pyraft_fast._server.digests.running_digest import OFF, Track
+from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
@@ -47,7 +47,7 @@ NO_NODE: Final = 2**64 - 1
 class _ReplayApplier(Applier):
     """An applier that, unlike a node's, continues past commands that the program lacks."""
 
-    def __init__(self, service: NodeService, track: Track) -> None:
+    def __init__(self, service: NodeService, running_digest: RunningDigest) -> None:
         super().__init__(
             service.host,
             service.shard.dispatch_table,
@@ -55,7 +55,7 @@ class _ReplayApplier(Applier):
             service.shard.read_queue,
             service.shard.senders_to_flush,
             lambda: None,
-            track,
+            running_digest,
         )
         self.incarnation = NO_NODE
         self._versions = service.shard.versions
@@ -100,7 +100,7 @@ class _ReplayApplier(Applier):
             command = BoundCommand(
                 str(words[0]).lower(), self._lack, 1, UNLIMITED, self._dispatch_table.failures
             )
-            return self._track.digested(command) if self._digesting else command
+            return self._running_digest.digested(command) if self._digesting else command
 
     def _lack(self, node: Any, words: Any) -> NoReturn:
         name = str(words[0]).lower()
@@ -131,7 +131,7 @@ class Player(Engine):
 
     def answer_run(self, place: list[Any], until: int) -> None:
         """Run the log from a place up to entry `until`."""
-        self._send(self._play(place, until, Track(OFF, self._host.store)))
+        self._send(self._play(place, until, RunningDigest(OFF, self._host.store)))
 
     def answer_save(self, path: str) -> None:
         """Write the data as a snapshot, after `run`. Sends an error's text, or ""."""
@@ -165,7 +165,7 @@ class Player(Engine):
     def answer_forecast(self, path: str, report: dict[str, Any]) -> None:
         """What this program would do to the data of a backup. `report` is from RAFT.VERSIONS."""
         host: Any = self._host
-        for _ in self._set_up(Track(OFF, host.store)).load(path):
+        for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
             continue
         functions = Functions(host.worker_map)
         offers = functions.scan()
@@ -190,8 +190,8 @@ class Player(Engine):
     def _send(self, answer: Any) -> None:
         self.line.send_bytes(packb(answer))
 
-    def _play(self, place: list[Any], until: int, track: Track) -> dict[str, Any]:
-        applier = self._set_up(track)
+    def _play(self, place: list[Any], until: int, running_digest: RunningDigest) -> dict[str, Any]:
+        applier = self._set_up(running_digest)
         path, index = place
         if path:
             for _ in applier.load(path):
@@ -229,7 +229,7 @@ class Player(Engine):
             "ended": gap or self.past.ended,
         }
 
-    def _set_up(self, track: Track) -> _ReplayApplier:
+    def _set_up(self, running_digest: RunningDigest) -> _ReplayApplier:
         """Build a service that is never started, with a replay applier."""
         host = self._host
         host.store.clear()
@@ -237,7 +237,7 @@ class Player(Engine):
         service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
         service.shard.versions.accepts_changes = True
         service.shard.versions.refresh()
-        applier = _ReplayApplier(service, track)
+        applier = _ReplayApplier(service, running_digest)
         service.shard.applier = applier
         self._service, self._ident = service, threading.get_ident()
         return applier

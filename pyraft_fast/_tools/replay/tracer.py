@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._native._resp import encode
-from pyraft_fast._server.digests.running_digest import ALL, Track
+from pyraft_fast._server.digests.running_digest import ALL, RunningDigest
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
@@ -32,7 +32,7 @@ class CommandObserver(Protocol):
         """Wrap a command in a function that runs it, records it, and returns its reply."""
 
 
-class Tracer(Track):
+class Tracer(RunningDigest):
     """Passes every command to a watcher."""
 
     def __init__(self, store: Store, watcher: CommandObserver) -> None:

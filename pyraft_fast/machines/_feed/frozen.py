@@ -35,7 +35,7 @@ class FrozenItems:
         # A generator lets other threads run between items. Given plain lists, `dict` would hold the
         # interpreter lock until it had them all.
         view = self.view
-        is_plain = not isinstance(view, StoredDict) or view.has_texts
+        is_plain = not isinstance(view, StoredDict) or view.has_str_keys
         return (name if is_plain else key_of(view, name) for name in self._names)
 
     def _values(self) -> Iterator[Any]:

@@ -38,6 +38,6 @@ cdef class Indexer(View):
     cpdef list entries_from(self, index, str name, part)
     cpdef list stored_entries(self, index, str name)
     @cython.locals(overlay=Overlay, layer=Layer, unseen=set)
-    cpdef staged(self, index)
+    cpdef with_in_flight(self, index)
     @cython.locals(indexed=dict, table=StoredDict, notes=Purpose, layer=Layer)
     cpdef _refresh(self, names)

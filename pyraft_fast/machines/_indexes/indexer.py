@@ -97,7 +97,9 @@ class Indexer(View):
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
         self.indexes: list[Entries] = []
-        self.sorts_keys = not table.has_texts  # rather than their names, so that 9 comes before 10
+        self.sorts_keys = (
+            not table.has_str_keys
+        )  # rather than their names, so that 9 comes before 10
         self.is_ready = False  # `prepare` has nothing to do
         self.watched_fields: dict[str, Any] | None = None  # the fields that `OwnChanges` watches
         self._layers: list[Layer] = []  # the `in_flight` layers of the indexes
@@ -318,7 +320,7 @@ class Indexer(View):
         """The entries that an index has for an item."""
         return self._entries_of_stored(index, name, self._indexed.get(name))
 
-    def staged(self, index: Entries) -> EntrySet:
+    def with_in_flight(self, index: Entries) -> EntrySet:
         """Return the entries of an index, with the changes in flight if the command sees those."""
         overlay = self.table.overlay
         layer = index.in_flight
@@ -495,7 +497,7 @@ class Indexer(View):
         if not owners:
             return
 
-        entries = self.staged(index)
+        entries = self.with_in_flight(index)
         for prefix, names in owners.items():
             # Items that were equal before the index existed can still be edited.
             existing = filter(table.was_there, names)

@@ -10,7 +10,7 @@ from pyraft_fast.machines._state.tables cimport StoredDict
 @cython.final
 cdef class Query:
     cdef Indexer _indexer
-    cdef object _order, _source
+    cdef object _index, _source
     cdef StoredDict _table
     cdef OwnChanges _own
     cdef OwnLayer _layer

@@ -40,36 +40,38 @@ class Query:
     """The entries between two bounds. `equal` is a subscript, whose fields come before them."""
 
     def __init__(
-        self, indexer: Indexer, order: Entries, low: Any, high: Any, equal: tuple[Any, ...]
+        self, indexer: Indexer, index: Entries, low: Any, high: Any, equal: tuple[Any, ...]
     ) -> None:
         self._indexer = indexer
-        self._order = order
+        self._index = index
         self._table = indexer.table
         # Reading it back from the field gives the variable its C type.
         table = self._table
         table.walk()
         if not self._indexer.is_ready or table.transaction.walk_max:
-            indexer.prepare(order)
+            indexer.prepare(index)
 
         # Only a subscript finds the items that have a None.
         self._has_none = bool(equal)
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
         self._assigned: dict[str, Any] | None = None  # by name, if another dict replaces the table
-        self._source: EntrySet = order.sorted if table.overlay is None else indexer.staged(order)
+        self._source: EntrySet = (
+            index.sorted if table.overlay is None else indexer.with_in_flight(index)
+        )
         self._set_range(low, high, equal)
-        if order.gaps:
-            indexer.check_gaps(order, self._first, self._end, len(equal) + count_equal(low, high))
+        if index.gaps:
+            indexer.check_gaps(index, self._first, self._end, len(equal) + count_equal(low, high))
 
         # The command's own changes come on top: a whole new dict, or changes to single items.
         assignments = table.transaction.assignments
         if assignments is not None and assignments.value_of(table) is not table:
             self._use_assigned(assignments.value_of(table))
-        elif table.follower is not None or table.held or table.changes or table.has_due():
-            if table.follower is None:
-                table.follower = OwnChanges(indexer)
-            self._own = own = table.follower
-            self._source = self._layer = own.layer_of(order, self._source)
+        elif table.own_changes is not None or table.held or table.changes or table.has_due():
+            if table.own_changes is None:
+                table.own_changes = OwnChanges(indexer)
+            self._own = own = table.own_changes
+            self._source = self._layer = own.layer_of(index, self._source)
 
     def _set_range(self, low: Any, high: Any, equal: tuple[Any, ...]) -> None:
         """Set `_first` and `_end`. Raises TypeError for a bound that does not fit its field."""
@@ -77,11 +79,11 @@ class Query:
         last = first if high is low else self._bound(equal, high)
         if first is None or last is None:
             if not self._drops_bounds() or self._has_none or self._source.count(b"", TOP):
-                fields = self._order.layout.sorted_by
+                fields = self._index.layout.sorted_by
                 raise TypeError(f"the bound of an index over {fields} has another type")
             first, last = first or b"", last or b""
 
-        if self._table.has_texts and self._order.layout.is_by_key:
+        if self._table.has_str_keys and self._index.layout.is_by_key:
             self._set_name_range(equal or fields_of_bound(low), equal or fields_of_bound(high))
             return
 
@@ -105,7 +107,7 @@ class Query:
 
         Returns None if they have other types than the fields.
         """
-        layout = self._order.layout
+        layout = self._index.layout
         columns = layout.queried
         kinds = layout.kinds
         prefix = b""
@@ -133,9 +135,9 @@ class Query:
         """Raise TypeError if this index by key can only be walked as a whole."""
         if not self._indexer.has_key_ranges():
             raise TypeError("an index by key takes no value or range; look the key up in its dict")
-        if not self._order.layout.queried:
+        if not self._index.layout.queried:
             raise TypeError(
-                f"{self._order.name} takes no value or range, because {self._table.names.title} "
+                f"{self._index.name} takes no value or range, because {self._table.names.title} "
                 "has no order. Use numbers, strings, dates or tuples of these as keys"
             )
 
@@ -144,8 +146,8 @@ class Query:
         unused = [part for part in parts[used_count:] if part is not None]
         if not unused or self._drops_bounds():
             return
-        name = self._order.name
-        layout = self._order.layout
+        name = self._index.name
+        layout = self._index.layout
         fields = layout.sorted_by
         if used_count == len(layout.queried):
             raise TypeError(
@@ -177,7 +179,7 @@ class Query:
         entries = SortedEntries()
         self._assigned = {self._table.name_of(key): value for key, value in assigned.items()}
         for name, value in self._assigned.items():
-            for entry in indexer.entries_of_object(self._order, name, value):
+            for entry in indexer.entries_of_object(self._index, name, value):
                 entries.add(entry)
         self._source = entries
 
@@ -248,9 +250,9 @@ class Query:
                 due_count += 1
 
         for name in removed:
-            own.hide_removed(self._order, layer, name)
+            own.hide_removed(self._index, layer, name)
         if due_count:
-            own.hide_due(self._order, layer, due_count)
+            own.hide_due(self._index, layer, due_count)
         return existing
 
     def count(self) -> int:
@@ -260,10 +262,10 @@ class Query:
         if own is not None and layer is not None:
             if layer.removed:
                 for name in list(layer.removed):
-                    own.hide_removed(self._order, layer, name)
+                    own.hide_removed(self._index, layer, name)
                 layer.removed = set()  # an emptied set keeps its capacity, and is slow to walk
             if layer.has_due:
-                own.hide_due(self._order, layer, self._count_unfiltered())
+                own.hide_due(self._index, layer, self._count_unfiltered())
             if layer.has_due:  # hiding them would cost more than filtering this range
                 return len(self._entries(False, sys.maxsize))
         return self._count_unfiltered()
@@ -318,12 +320,12 @@ class Query:
             part = indexer.part_of_stored(name, table.overlay.items[name])
         else:
             part = indexer.fields_of(name)
-        return write_cursor(self._order.layout.fields_in(entry, part), name)
+        return write_cursor(self._index.layout.fields_in(entry, part), name)
 
     def _skip(self, cursor: list[Any], reverse: bool) -> None:
         """Narrow the range to the entries that follow a cursor."""
         *fields, name = cursor
-        entry = self._order.layout.place(fields) + self._indexer.end_of(name)
+        entry = self._index.layout.place(fields) + self._indexer.end_of(name)
         if reverse:
             self._end = min(self._end, entry)
         else:

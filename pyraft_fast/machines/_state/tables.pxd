@@ -34,7 +34,7 @@ cdef class StoredDict(StoreView):
     cdef public ValueType form
     cdef public ValueType value_codec
     cdef public str attribute
-    cdef public bint has_texts, may_change_keys
+    cdef public bint has_str_keys, may_change_keys
     cdef public object kind
     cdef public object spellings
     cdef public bint is_iterated, has_read_items

@@ -149,7 +149,7 @@ class StoredDict(StoreView):
         super().__init__(title, transaction)
         self.names = names
         self.form = self.value_codec = form
-        self.has_texts = names.kind is str  # the keys are their own names
+        self.has_str_keys = names.kind is str  # the keys are their own names
 
         # Keys such as (user, article) are common enough to have a fast path, straight to JSON.
         self.plain_parts = _plain_parts(names)
@@ -229,7 +229,7 @@ class StoredDict(StoreView):
 
         If an equal key is stored in another spelling, this is that item's name.
         """
-        if type(key) is str and self.has_texts:
+        if type(key) is str and self.has_str_keys:
             return key
         if self._is_plain_tuple(key):
             return self._name_of_plain(key)
@@ -316,7 +316,7 @@ class StoredDict(StoreView):
                 return self._decode_key(name)
             except msgspec.DecodeError:
                 pass  # another release has stored it, and the general way says what is wrong
-        return name if self.has_texts else self.names.key(name)
+        return name if self.has_str_keys else self.names.key(name)
 
     def has(self, name: str) -> bool:
         """Whether an item exists, without decoding it."""
@@ -468,7 +468,7 @@ class StoredDict(StoreView):
         """The keys that are stored under these names."""
         if self.misread:
             names = map(self._refuse_misread_key, names)
-        if self.has_texts:
+        if self.has_str_keys:
             return names
         return map(self.read_key, names)
 
@@ -598,7 +598,7 @@ class StoredDict(StoreView):
         """Whether removing an item takes more than noting its name."""
         if self.held or self.changes or self.deadlines or self.retyped:
             return True
-        if self.follower is not None or self.transaction.savepoint is not None:
+        if self.own_changes is not None or self.transaction.savepoint is not None:
             return True
         return self.overlay is None  # the write may be one of an old level
 

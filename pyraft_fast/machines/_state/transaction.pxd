@@ -80,7 +80,7 @@ cdef class StoreView:
     cdef public object key
     cdef tuple alone
     cdef public Overlay overlay
-    cdef public object follower, key_order
+    cdef public object own_changes, key_order
     cdef public long long edits
 
     cpdef ValueType form_of(self, str name)

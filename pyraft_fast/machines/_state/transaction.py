@@ -363,7 +363,7 @@ class StoreView:
         self.overlay: Overlay | None = None  # while a call in the write pipeline uses this store
         self.remembered: set[int] = set()  # the ids of the values that `remember` has kept
         # These two follow the running command's changes, once it has needed them.
-        self.follower: Any = None  # for the table's indexes; see `_indexes.own_changes`
+        self.own_changes: Any = None  # for the table's indexes; see `_indexes.own_changes`
         self.key_order: KeyOrder | None = None
         self.edits = 0  # counts the items that commands have begun to set or remove
 
@@ -420,7 +420,7 @@ class StoreView:
     def forget(self) -> None:
         """Drop the finished command's copies and changes."""
         self.is_used = False
-        self.overlay = self.follower = self.key_order = None
+        self.overlay = self.own_changes = self.key_order = None
         if self.held:
             self.held.clear()
             self.set_names.clear()
@@ -453,8 +453,8 @@ class StoreView:
         """The value of an item, or GONE."""
         self._note_use(name)
         if self.held and name in self.held:
-            if self.follower is not None:
-                self.follower.note_fetch(name, self.held[name])
+            if self.own_changes is not None:
+                self.own_changes.note_fetch(name, self.held[name])
             return self.held[name]
 
         stored = self.changes[name] if self.changes and name in self.changes else self.found(name)
@@ -504,10 +504,10 @@ class StoreView:
 
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
-            if self.follower is not None:
-                self.follower.note_fetch(name, value)
+            if self.own_changes is not None:
+                self.own_changes.note_fetch(name, value)
                 if notes.lacks_generated:  # the index has made up another default
-                    self.follower.note_change(name)
+                    self.own_changes.note_change(name)
         return value
 
     def restore(self, name: str, edits: int) -> None:
@@ -515,8 +515,8 @@ class StoreView:
 
         `edits` is the value that `self.edits` had when the savepoint noted the item.
         """
-        if self.follower is not None:
-            self.follower.note_change(name)
+        if self.own_changes is not None:
+            self.own_changes.note_change(name)
         if self.edits != edits:
             self.key_order = None
 
@@ -612,8 +612,8 @@ class StoreView:
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
         self.edits += 1
-        if self.follower is not None:
-            self.follower.note_change(name)
+        if self.own_changes is not None:
+            self.own_changes.note_change(name)
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
         """Check a value against its type and constraints, and return it encoded.

@@ -5,7 +5,7 @@ more than once, and must get the same arguments each time.
 For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has made.
 
 A word that was completed in this way is *prepared*: it holds the final value, and is read without
-validators. `ArgumentIntake` prepares the words of one parameter, and `Preparation` those of a whole
+validators. `ArgumentIntake` prepares the words of one parameter, and `CallIntake` those of a whole
 call. When the command runs, the function from `reading` turns each word into its value.
 """
 
@@ -154,7 +154,7 @@ def intake_of(form: ValueType, what: str) -> ArgumentIntake | None:
     return intake if intake.has_checks or form.has_generated or form.traits.has_zones else None
 
 
-class Preparation:
+class CallIntake:
     """Prepares all arguments of one write.
 
     `intakes` has one entry for each parameter, and `more` is that of `*args`. None stands for a

@@ -5,7 +5,7 @@ kept. So a search through a million items needs no more memory than one through 
 
 `table` and `_mapping` are a `_state.tables.StoredDict`. It stores each item under a *name*, which
 is the text of its key. `table.names` and `table.form` are the types of its keys and values, and
-with `has_texts` the keys are strings, and so are their own names. We set `is_iterated` and
+with `has_str_keys` the keys are strings, and so are their own names. We set `is_iterated` and
 `has_read_items` to tell it how the running command has used it.
 """
 
@@ -71,14 +71,14 @@ class TableItems(TableValues, ItemsView[Any, Any]):
     def _item(self, name: str) -> Any:
         table = self._mapping
         table.has_read_items = True
-        key = name if table.has_texts else table.read_key(name)
+        key = name if table.has_str_keys else table.read_key(name)
         return key, table.fetch(name)
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
         table = self._mapping
         table.has_read_items = True
         key_of = table.names.key if table.names.is_simple else table.read_key
-        return _loop(table, backwards, str if table.has_texts else key_of)
+        return _loop(table, backwards, str if table.has_str_keys else key_of)
 
 
 def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:

@@ -171,7 +171,7 @@ class Comparison:
         if self._counts_set and isinstance(given, dict) and models.is_validated(cls):
             return  # in an argument, it is input for pydantic
 
-        fields = [*records.slots_of(cls)]
+        fields = [*records.list_fields(cls)]
         if isinstance(given, SEQUENCES):
             names = [field.name for field in fields]
             entries = {

@@ -35,8 +35,8 @@ from pyraft_fast.machines._values.records import (
     fields_in,
     force_field,
     has_fields_in_dict,
+    list_fields,
     post_init_of,
-    slots_of,
     takes_init_vars,
 )
 
@@ -51,7 +51,7 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     It bypasses `__init__` and validators where the class allows that. Returns None for a TypedDict,
     whose dict of fields is the instance.
     """
-    names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
+    names, hook = frozenset(field.name for field in list_fields(cls)), post_init_of(cls)
     if models.is_model(cls):
         return ModelMaker(cls, names, pydantic_internals.SLOTS).make
     if issubclass(cls, Enum):

@@ -118,7 +118,7 @@ def _has_more_paths(root: Codec, limit: int) -> bool:
     return limit < 0
 
 
-class Unfolding:
+class FieldWalk:
     """Decides where one walk through a type descends into the fields of a record.
 
     Usually that is everywhere except inside the record itself. If the type has homes, it is only at
@@ -141,7 +141,7 @@ class Unfolding:
 
 def places_in(root: Codec, is_former: bool = False) -> Iterator[tuple[str, Codec, bool]]:
     """Yield the label and codec of each part, and whether the walk descends into it."""
-    unfolding = Unfolding(root, is_former)
+    unfolding = FieldWalk(root, is_former)
     pending: list[tuple[str, Codec, tuple[Codec, ...]]] = [("", root, ())]
     while pending:
         label, codec, outer = pending.pop()

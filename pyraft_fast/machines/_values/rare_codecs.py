@@ -152,7 +152,7 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
 
     cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)
     if cls in records.CONSTANT_FACTORIES or (
-        models.is_record(cls) and not any(slot.is_required for slot in records.slots_of(cls))
+        models.is_record(cls) and not any(slot.is_required for slot in records.list_fields(cls))
     ):
         return cls  # type: ignore[no-any-return]
     raise TypeError("the values of this defaultdict have no empty value: use a dict")

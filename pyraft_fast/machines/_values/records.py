@@ -1,7 +1,7 @@
 """Describes all kinds of record classes in one way, so that one codec can handle them.
 
 Dataclasses, attrs classes, pydantic models, msgspec structs, named tuples and typed dicts each
-declare their fields and defaults differently. `slots_of` lists the fields of any of them as
+declare their fields and defaults differently. `list_fields` lists the fields of any of them as
 `RecordField`s, and `hints_of` gives their types.
 
 Only fields are stored. `checks_of` guards against the classes for which that is not enough, such as
@@ -91,7 +91,7 @@ def is_frozen(cls: Any) -> bool:
     return issubclass(cls, tuple) or bool(params and params.frozen)
 
 
-def slots_of(cls: Any) -> Iterator[RecordField]:
+def list_fields(cls: Any) -> Iterator[RecordField]:
     """Yield the fields of a record class, in the order of their declaration."""
     declared: Any
     if issubclass(cls, msgspec.Struct):
@@ -124,7 +124,7 @@ def attribute_fields(cls: Any) -> tuple[str, ...] | None:
     """The names of the fields that a record keeps in attributes. None for other classes."""
     if not models.is_record(cls) or issubclass(cls, dict | tuple | Enum):
         return None
-    return tuple(field.name for field in slots_of(cls))
+    return tuple(field.name for field in list_fields(cls))
 
 
 def force_field(record: Any, name: str, value: Any) -> None:
@@ -150,7 +150,7 @@ def fields_in(value: Any) -> dict[Any, Any]:
         return dict(value)
     found = {
         field.stored_name: getattr(value, field.name, msgspec.UNSET)
-        for field in slots_of(type(value))
+        for field in list_fields(type(value))
     }
     return {name: item for name, item in found.items() if item is not msgspec.UNSET}
 
@@ -214,7 +214,9 @@ def hints_of(hint: Any) -> dict[str, Any]:
     if models.is_model(cls):
         return {name: field.annotation for name, field in models.fields_of(cls).items()}
     hints = get_type_hints(cls, include_extras=True)
-    return {slot.name: bind(hints.get(slot.name, Any), hint, slot.name) for slot in slots_of(cls)}
+    return {
+        slot.name: bind(hints.get(slot.name, Any), hint, slot.name) for slot in list_fields(cls)
+    }
 
 
 def stated_names(cls: Any) -> dict[str, str]:
@@ -235,7 +237,7 @@ def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
     """
     if issubclass(cls, dict):
         return ()
-    names = [field.name for field in slots_of(cls)]
+    names = [field.name for field in list_fields(cls)]
     checks: list[Callable[[Any], None]] = []
 
     declared = [inspect.getattr_static(cls, name, None) for name in names]
@@ -368,5 +370,5 @@ def has_fields_in_dict(cls: Any) -> bool:
         if "__dict__" in vars(base) and not inspect.isgetsetdescriptor(vars(base)["__dict__"]):
             return False
 
-    declared = [inspect.getattr_static(cls, field.name, None) for field in slots_of(cls)]
+    declared = [inspect.getattr_static(cls, field.name, None) for field in list_fields(cls)]
     return not any(map(inspect.isdatadescriptor, declared))

@@ -89,7 +89,7 @@ class Traits:
         self.is_mutable = any(part.is_mutable for part in self.parts)
 
         # A program can change its frozen records with `object.__setattr__`. Ours are left alone.
-        self.may_be_forced = any(
+        self.allows_setattr = any(
             not issubclass(cls, tuple) and not cls.__module__.startswith("pyraft_fast.")
             for cls in self.classes
         )

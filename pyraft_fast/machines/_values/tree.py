@@ -420,7 +420,7 @@ class TreeBuilder:
         hints = records.hints_of(hint)
         infos = models.fields_of(cls)
         fields = []
-        for field in records.slots_of(cls):
+        for field in records.list_fields(cls):
             with self._in_field(cls, field.name):
                 if field.name in infos:
                     inner, storage = self._pydantic_field(cls, field.name, infos[field.name])

@@ -121,7 +121,7 @@ class ValueType:
         self.has_records = traits.has_records
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
         self.is_simple: bool = self.declared.kind in SIMPLE
-        may_change = traits.may_be_forced or traits.has_changing_hashables
+        may_change = traits.allows_setattr or traits.has_changing_hashables
         self.is_fixed: bool = self.is_frozen and not may_change  # no write can change it
         self._has_zones = traits.has_zones
         self._has_two_forms = traits.has_two_forms

@@ -39,7 +39,7 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.members import Members
-from pyraft_fast.machines._values.places import Unfolding, places_in, steps_of
+from pyraft_fast.machines._values.places import FieldWalk, places_in, steps_of
 from pyraft_fast.machines._values.plain import plain, to_json
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.rare_codecs import Backlink, Deque, Tagged
@@ -87,10 +87,10 @@ def stored_type(form: ValueType, is_former: bool = False) -> Type:
 
 def describe(root: Codec, is_former: bool = False) -> Type:
     """Return the JSON description of the type that a codec handles."""
-    return _describe(root, "", (), Unfolding(root, is_former))
+    return _describe(root, "", (), FieldWalk(root, is_former))
 
 
-def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Unfolding) -> Type:
+def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: FieldWalk) -> Type:
     """Describe the type at the path `label`, which lies inside the records `outer`.
 
     `unfolding` decides where a record is written out. Elsewhere it becomes a reference, which

@@ -35,7 +35,7 @@ def test_a_repair_overtakes_the_writes_that_wait_for_it():
         cluster.run(0.002)
         for client in clients:
             client.send("counter.add")
-        cluster.run_until(lambda: all(n.service.shard.guard.is_undecided for n in cluster.nodes))
+        cluster.run_until(lambda: all(n.service.shard.monitor.is_undecided for n in cluster.nodes))
         driver._may_execute = may_execute
         cluster.run_until(lambda: all(node.info["repairs_uncleared"] for node in cluster.nodes))
         cluster.wait_ready()

@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast import raft
 from pyraft_fast._commands.handlers.signatures import adapted, table_of
 from pyraft_fast._commands.table import checked_entry, spec_of
-from pyraft_fast._server.upgrades.programs import meaning_of
+from pyraft_fast._server.upgrades.programs import handler_version_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.growth import no_growth
@@ -142,7 +142,7 @@ def test_another_type_or_default_is_other_code():
         def handler(node, amount=default): ...
 
         handler.__annotations__["amount"] = kind
-        return meaning_of(adapted(raft.write_handler(handler)), 1, False)
+        return handler_version_of(adapted(raft.write_handler(handler)), 1, False)
 
     assert meaning(int, 1).is_same(meaning(int, 1))
     assert not meaning(int, 1).is_same(meaning(int, 2))

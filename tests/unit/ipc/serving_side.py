@@ -260,9 +260,9 @@ class Server(Shard):
         self.own = Proposals()
         self.proposer: Any = self.own
         self.applier: Any = Applier(rng, cluster, files, self.own)
-        self._host = self.read_queue = self._owner = self.guard = quiet
+        self._host = self.read_queue = self._owner = self.monitor = quiet
         quiet.waits, quiet.lock, quiet.callbacks = Nobody(), nullcontext(), quiet
-        quiet.track = SimpleNamespace(every=0, needs_guard=False)
+        quiet.running_digest = SimpleNamespace(every=0, needs_monitor=False)
         self.outcomes = SimpleNamespace(unwritten=[])
         self.versions = self.dispatch_table = self.expiry = quiet
         self.machine_writes = self.events = quiet

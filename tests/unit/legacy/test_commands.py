@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion
 from tests.unit.legacy.log_runner import NOW_MS, Bench
 from tests.unit.machines.orders import Orders, SoldOut, Stock
 
@@ -91,7 +91,7 @@ def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
     run.node.store.begin(NOW_MS)
     stated.earlier[1](run.node, ["prices.set", "pen", "250"])  # while some nodes lack version 2
     assert run.state() == {"prices.cents": {"pen": 250}}
-    run.node.store.agree(Agreement(2, {"prices.set": Meaning(2, 0, True)}))
+    run.node.store.agree(Agreement(2, {"prices.set": HandlerVersion(2, 0, True)}))
     assert run("prices.get", "pen") == 2.5
     assert run.state() == {"prices.cents": {"pen": 250}}
     run("prices.set", "ink", "4.5")

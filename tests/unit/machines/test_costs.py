@@ -170,7 +170,7 @@ def work_of_loop(step: Step, size: int, has_expiry: bool, is_write: bool) -> tup
             step(m, key)
             if is_write:
                 look(m, key)
-        followers = [table.follower for table in (m.rows, m.others) if table.follower]
+        followers = [table.own_changes for table in (m.rows, m.others) if table.own_changes]
         comparisons.extend(follower.watch.comparisons for follower in followers)
 
     return lines_run(lambda: (bench if is_write else bench.directly)(loop)), sum(comparisons)

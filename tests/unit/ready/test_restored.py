@@ -14,7 +14,7 @@ from msgspec.msgpack import decode
 
 from pyraft_fast import Machine, Timers, write
 from pyraft_fast._commands.state.agreement import MACHINES as CATALOG
-from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.state.timer_holds import clock_correction
@@ -62,7 +62,7 @@ MACHINES = (Locks, Doors, Config, Mail, TaskLock, Lookalike)
 
 def back_up(node: Any, folder: Path) -> None:
     commands = {
-        method.name: Meaning(1, shape.codes(method)[0], False)
+        method.name: HandlerVersion(1, shape.codes(method)[0], False)
         for shape in map(shape_of, MACHINES)
         for method in shape.methods.values()
     }

@@ -2,13 +2,13 @@
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import Meaning
+from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from tests.unit.machines.bench import Bench, machine
 
-RUNNING = Meaning(1, 7, False, 7, (), 7, 7)
+RUNNING = HandlerVersion(1, 7, False, 7, (), 7, 7)
 EDITED = RUNNING._replace(named_source=8)
-FIRST, SECOND = Meaning(1, 9, True), Meaning(2, 9, True)
+FIRST, SECOND = HandlerVersion(1, 9, True), HandlerVersion(2, 9, True)
 
 
 def refused(agreed, offer, **report):

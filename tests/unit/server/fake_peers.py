@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyraft_fast._native import _entry
 from pyraft_fast._raft.membership import Member, Membership
-from pyraft_fast._server.digests.judge import DigestReply, DigestReport, DigestRequest, encode
+from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, DigestRequest, encode
 from tests.unit.server.fake import FakeLog, FakeNode
 
 MEMBERS = Membership(

@@ -15,7 +15,7 @@ import pytest
 from pyraft_fast import Machine, Node, write
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion
 from pyraft_fast.errors import ConfigError, TryAgain, Uncertain
 from pyraft_fast.machines._changes import Change, Changes
 from pyraft_fast.machines._feed import feed as feeds
@@ -294,7 +294,7 @@ def test_a_state_of_an_earlier_version_is_reported_in_the_current_one(tmp_path: 
     stated = declared(world.node.get_handler_func("names.put")).stated  # type: ignore[arg-type]
     assert stated is not None
     stated.earlier[1](world.node, ["names.put", "a", "ann"])
-    world.node.store.agree(Agreement(2, {"names.put": Meaning(2, 0, True)}))
+    world.node.store.agree(Agreement(2, {"names.put": HandlerVersion(2, 0, True)}))
     changes = Changes(world.node.machines, Lists, world.read, None)
     state = add({}, next(changes))
     assert state == {"lists": {"a": ["ann"]}, "names": {}}

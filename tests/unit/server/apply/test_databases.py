@@ -58,7 +58,11 @@ def scene(rng: random.Random, steps: int, clients: int) -> Iterator[tuple[int, s
 
 
 def state(node: FakeNode) -> Any:
-    return [*node.store.dump_items(), node.store.now_ms, service(node).shard.guard.track.all]
+    return [
+        *node.store.dump_items(),
+        node.store.now_ms,
+        service(node).shard.monitor.running_digest.all,
+    ]
 
 
 @pytest.mark.parametrize("seed", sample(2, range(4)))

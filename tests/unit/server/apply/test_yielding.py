@@ -10,7 +10,7 @@ import pytest
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.apply.applier import RUN_SECONDS, Applier
-from pyraft_fast._server.digests.running_digest import ALL, SAMPLED, Track
+from pyraft_fast._server.digests.running_digest import ALL, SAMPLED, RunningDigest
 from pyraft_fast._server.dispatch.command_stats import Stopwatch
 
 pytestmark = pytest.mark.from_source
@@ -52,7 +52,7 @@ def applier_of(
     )
     dirty: list[Any] = [object()] if answered else []
     system = System(monotonic=processor.monotonic, yield_cpu=processor.sched_yield)
-    track = Track(mode, host.store)
+    track = RunningDigest(mode, host.store)
     return Applier(host, rows, waiting, reading, dirty, lambda: None, track, system=system)
 
 

@@ -16,7 +16,7 @@ from pyraft_fast._base.limits import WATCH_BYTES_MAX
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state import watches
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, Meaning
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, HandlerVersion
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.targets import SYSTEM_TARGET
@@ -233,7 +233,7 @@ def test_reads_that_one_node_runs_make_no_difference(tmp_path: Path) -> None:
     fill = "for i=1,1100 do redis.call('sadd',KEYS[1]..i,'x') redis.call('sadd','s',i) end"
 
     def digest(node: FakeNode) -> Any:
-        return node.in_loop(lambda: service(node).shard.guard.track.all)
+        return node.in_loop(lambda: service(node).shard.monitor.running_digest.all)
 
     with running(tmp_path / "a", log, digests="all") as node:
         with talkers(node.engine.port, 2) as (one, other):
@@ -297,9 +297,11 @@ def test_a_write_inside_exec_may_ask_for_what_only_others_can_run() -> None:
     batch = _entry.Batch()
     batch.add([EXEC, [1, 1, 1], [["set", "k", "v"], ["Price", "tea"]]], SYSTEM_TARGET)
     record = _entry.seal(_entry.KIND_COMMANDS, 5, 1, 1, 0, 0, 0, 1, batch.take())
-    check_known(5, record, {"sell": Meaning(1, 0, False), "1:exec": Meaning(1, 0, False)})
+    check_known(
+        5, record, {"sell": HandlerVersion(1, 0, False), "1:exec": HandlerVersion(1, 0, False)}
+    )
     with pytest.raises(CannotApply, match="handler 'price'"):
-        check_known(5, record, {"price": Meaning(1, 0, False)})
+        check_known(5, record, {"price": HandlerVersion(1, 0, False)})
 
 
 def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:

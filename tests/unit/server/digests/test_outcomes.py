@@ -23,7 +23,7 @@ from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
-from pyraft_fast._server.digests.judge import DigestReport
+from pyraft_fast._server.digests.comparer import DigestReport
 from pyraft_fast._server.digests.running_digest import SAMPLED, Sum
 from pyraft_fast._server.process.shutdown import ShutdownSequence
 from pyraft_fast._server.upgrades.programs import Functions
@@ -284,7 +284,7 @@ def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
         eventually(lambda: "h" in node.data)
         assert node.store.level == 3
         node.in_loop(lambda: service(node).shard.housekeeping.second_passed([]))
-        assert service(node).shard.guard.track.sampled == Sum(0, 0)
+        assert service(node).shard.monitor.running_digest.sampled == Sum(0, 0)
     assert not list(tmp_path.glob("*.outcomes*"))
 
 
@@ -329,8 +329,10 @@ def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
 
 
 def report_of(node: FakeNode, wrong: int = 0) -> DigestReport:
-    track = service(node).shard.guard.track
-    return DigestReport(SAMPLED, track.index, Sum(0, track.sampled.total ^ wrong), None, [])
+    running_digest = service(node).shard.monitor.running_digest
+    return DigestReport(
+        SAMPLED, running_digest.index, Sum(0, running_digest.sampled.total ^ wrong), None, []
+    )
 
 
 def test_two_nodes_that_differ_serve_nobody_until_the_third_decides(tmp_path: Path) -> None:

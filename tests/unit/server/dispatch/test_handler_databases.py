@@ -12,7 +12,7 @@ import redis
 
 from pyraft_fast import RaftNode, raft
 from pyraft_fast._commands.handlers.databases import NodeInDatabase
-from pyraft_fast._server.upgrades.programs import meaning_of
+from pyraft_fast._server.upgrades.programs import handler_version_of
 from pyraft_fast.client import Client
 from pyraft_fast.worker.idle import idle
 from pyraft_fast.worker.waiting import Wait, may_wait
@@ -105,9 +105,9 @@ def test_other_handlers_stay_in_database_0(node: RaftNode, caplog: Any, is_state
 def test_only_the_callers_database_counts_as_other_code() -> None:
     def put(node: Any, words: list[str]) -> None: ...
 
-    plain = meaning_of(put, 1, False)
-    assert plain.is_same(meaning_of(raft.database_0(put), 1, False))
-    assert not plain.is_same(meaning_of(raft.callers_database(put), 1, False))
+    plain = handler_version_of(put, 1, False)
+    assert plain.is_same(handler_version_of(raft.database_0(put), 1, False))
+    assert not plain.is_same(handler_version_of(raft.callers_database(put), 1, False))
 
 
 def test_the_methods_of_a_subclass_see_the_callers_database() -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data import once
-from pyraft_fast._commands.state.agreement import Meaning
+from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._native import _entry
 from pyraft_fast._server.upgrades.apply_stall import check_known
 from pyraft_fast._server.upgrades.programs import CannotApply
@@ -248,7 +248,7 @@ def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -
 
     def state(node: FakeNode) -> Any:
         items = [item for item in node.store.dump_items() if "answer" not in str(item[2])]
-        return [items, node.store.now_ms, service(node).shard.guard.track.all]
+        return [items, node.store.now_ms, service(node).shard.monitor.running_digest.all]
 
     with start("a") as node:
         node.worker.handler["own"] = [do_own, "we", 1, 1]
@@ -280,6 +280,6 @@ def test_a_write_inside_may_be_one_that_only_others_can_run() -> None:
     batch = _entry.Batch()
     batch.add(["RAFT.ONCE", "s", "1", "9", "Price", "tea"], -3)
     record = _entry.seal(_entry.KIND_COMMANDS, 5, 1, 1, 0, 0, 0, 1, batch.take())
-    check_known(5, record, {"sell": Meaning(1, 0, False)})
+    check_known(5, record, {"sell": HandlerVersion(1, 0, False)})
     with pytest.raises(CannotApply, match="handler 'price'"):
-        check_known(5, record, {"price": Meaning(1, 0, False)})
+        check_known(5, record, {"price": HandlerVersion(1, 0, False)})

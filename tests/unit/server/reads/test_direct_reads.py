@@ -111,8 +111,9 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
         is_checking.set()
         return may_go_on.wait(60)
 
-    monkeypatch.setattr(service(bench.node).shard.guard, "turn", check)
-    service(bench.node).shard.guard.track.needs_guard = True  # as after an entry with an outcome
+    monkeypatch.setattr(service(bench.node).shard.monitor, "turn", check)
+    # As after an entry with an outcome.
+    service(bench.node).shard.monitor.running_digest.needs_monitor = True
     written = bench.node.engine.submit(["set", "k", "2"])
     assert is_checking.wait(60)
     answer = bench.read("local")
@@ -147,7 +148,7 @@ def test_a_node_that_must_not_answer_runs_no_read(bench: Bench, obstacle: str) -
     action = {
         "diverged": shard._halt,
         "undecided": lambda: (
-            setattr(shard.guard, "is_undecided", True) or shard.availability.update_loading()
+            setattr(shard.monitor, "is_undecided", True) or shard.availability.update_loading()
         ),
         "stopping": lambda: setattr(shard.state, "is_stopping", True),
         "leaderless": lambda: bench.node.consensus().events.role(NO_LEADER),

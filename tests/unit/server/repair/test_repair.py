@@ -15,8 +15,8 @@ from pyraft_fast._commands.state.repairs import REPAIR, Declaration
 from pyraft_fast._commands.state.script_cache import sha_of
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native import _entry
-from pyraft_fast._server.digests.guard import EXIT_DIVERGED
-from pyraft_fast._server.digests.judge import DigestReply, DigestReport, decode
+from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, decode
+from pyraft_fast._server.digests.monitor import EXIT_DIVERGED
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.digests.running_digest import Sum
 from pyraft_fast._server.repair import repair
@@ -70,8 +70,10 @@ def apply(node: FakeNode, *commands: list[Any], offset: int = 0) -> None:
 
 
 def declare(node: FakeNode, number: int, **changed: Any) -> None:
-    track = service(node).shard.guard.track
-    declaration = Declaration(number, NEVER_MS, "2", track.index, [*track.saved()], True, "", "why")
+    running_digest = service(node).shard.monitor.running_digest
+    declaration = Declaration(
+        number, NEVER_MS, "2", running_digest.index, [*running_digest.saved()], True, "", "why"
+    )
     apply(node, [REPAIR, *declaration._replace(**changed)], offset=SYSTEM_TARGET)
 
 
@@ -90,11 +92,13 @@ def join_others(node: FakeNode) -> None:
 
 def all_differ(node: FakeNode, *odd: str) -> None:
     """Nodes 2 and 3 have other results for these commands of the last entry, and are stuck."""
-    track = service(node).shard.guard.track
-    index, every = track.index, track.all and Sum(0, 1)
-    same = [one for name, one in zip(*track.details(index), strict=True) if name not in odd]
+    running_digest = service(node).shard.monitor.running_digest
+    index, every = running_digest.index, running_digest.all and Sum(0, 1)
+    same = [
+        one for name, one in zip(*running_digest.details(index), strict=True) if name not in odd
+    ]
     for nid in "23":
-        receive(node, nid, DigestReport(track.mode, index, Sum(0, 1), every, []))
+        receive(node, nid, DigestReport(running_digest.mode, index, Sum(0, 1), every, []))
         receive(node, nid, DigestReply(index, index, [(index, 1)], [*same, 1]))
     node.in_loop(lambda: node.consensus().events.peer_message("2", Stuck().encode()))
 
@@ -201,7 +205,7 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
     with started(tmp_path) as node, node.client() as client:
         join_others(node)
         apply(node, ["stamp"])
-        node.in_loop(service(node).shard.guard.tick)
+        node.in_loop(service(node).shard.monitor.tick)
         declare(node, 1, sums=[0, 1])
         assert client.ended()
         eventually(kept.exists)
@@ -209,9 +213,14 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
         shard = service(node).shard
         assert shard.stall and not node.log.snapshots and not node.failures
         reports = [decode(note) for _, note in node.log.notes if note[1:3] == b"\0\1"]
-        assert max(one.index for one in reports) < shard.guard.track.index, "it is no source"
+        assert max(one.index for one in reports) < shard.monitor.running_digest.index, (
+            "it is no source"
+        )
         node.in_loop(
-            lambda: (shard.stall.end(), setattr(shard.applier, "index", shard.guard.track.index))
+            lambda: (
+                shard.stall.end(),
+                setattr(shard.applier, "index", shard.monitor.running_digest.index),
+            )
         )
         declare(node, 2, sums=[0, 1])
         eventually(lambda: node.failures)
@@ -223,7 +232,7 @@ def test_the_last_member_keeps_its_data_if_a_removed_node_has_declared_others(
 ) -> None:
     with started(tmp_path, digests="all") as node:
         apply(node, ["set", "key", "value"])
-        since, total = service(node).shard.guard.track.sampled
+        since, total = service(node).shard.monitor.running_digest.sampled
         declare(node, 1, sums=[since, total ^ 1], is_majority=False)
         assert any("this node's are kept" in line for line in node.lines)
         eventually(lambda: not service(node).front.gate.loading)
@@ -234,12 +243,15 @@ def test_the_last_member_keeps_its_data_if_a_removed_node_has_declared_others(
 
 def one_differs(node: FakeNode, odd: str) -> None:
     """Node 3 has another result for this command of the last entry, and node 2 has ours."""
-    track, count = service(node).shard.guard.track, info(node)["repairs_uncleared"]
-    index = track.index
-    same = [one for name, one in zip(*track.details(index), strict=True) if name != odd]
-    receive(node, "3", DigestReport(track.mode, index, Sum(0, 1), None, []))
+    running_digest, count = (
+        service(node).shard.monitor.running_digest,
+        info(node)["repairs_uncleared"],
+    )
+    index = running_digest.index
+    same = [one for name, one in zip(*running_digest.details(index), strict=True) if name != odd]
+    receive(node, "3", DigestReport(running_digest.mode, index, Sum(0, 1), None, []))
     receive(node, "3", DigestReply(index, index, [(index, 1)], [*same, 1]))
-    receive(node, "2", node.in_loop(service(node).shard.guard.judge.report))
+    receive(node, "2", node.in_loop(service(node).shard.monitor.comparer.report))
     eventually(lambda: info(node)["repairs_uncleared"] > count)
 
 

@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast._commands.admin.shutdown import objection
 from pyraft_fast._consensus.membership.readiness import FRESH_SECONDS, PeerReadiness
 from pyraft_fast._ipc.readiness import KEEP_LEAD, Candidacy, ReadinessReport
-from pyraft_fast._server.digests import judge as digests
+from pyraft_fast._server.digests import comparer as digests
 from tests.unit.server.fake import eventually, running, service
 
 

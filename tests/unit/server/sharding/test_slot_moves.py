@@ -12,7 +12,7 @@ from pyraft_fast import RaftNode, raft
 from pyraft_fast._base.serialization import packb
 from pyraft_fast._commands.admin.shared_settings import SHARE
 from pyraft_fast._commands.spec import READ, SPECS, WRITE, spec_for
-from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion
 from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
 from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, slot_of
 from pyraft_fast._server.sharding import chunks, keys
@@ -173,7 +173,7 @@ def test_handlers_whose_keys_the_nodes_have_not_agreed_on_are_refused(moving, ha
 
 def test_the_session_of_a_handler_goes_with_its_slot(moving):
     source = moving[0]
-    source.store.agree(Agreement(8, {"put": Meaning(1, 0, False, layout=(2, 2, 1, 0, 1))}))
+    source.store.agree(Agreement(8, {"put": HandlerVersion(1, 0, False, layout=(2, 2, 1, 0, 1))}))
     run = slot_checked(source.router, SPECS["raft.once"], lambda node, words: True, True)
     for session, key in (("leaves", "a"), ("stays", "b")):
         assert run(source.node, ["raft.once", session, 1, 5000, "PUT", "value", key])

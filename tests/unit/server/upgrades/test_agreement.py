@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._commands.state.agreement import Agreement, Meaning, read_agreement
+from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion, read_agreement
 from pyraft_fast._server.upgrades.agreement import (
     Offers,
     Program,
@@ -19,8 +19,8 @@ from pyraft_fast._server.upgrades.agreement import (
 )
 from tests.support.samples import examples
 
-OLD, NEW = Meaning(1, 7, False), Meaning(1, 8, False)
-FIRST, SECOND = Meaning(1, 7, True), Meaning(2, 9, True)
+OLD, NEW = HandlerVersion(1, 7, False), HandlerVersion(1, 8, False)
+FIRST, SECOND = HandlerVersion(1, 7, True), HandlerVersion(2, 9, True)
 
 
 def programs(**offers: Offers) -> dict[str, Offers]:
@@ -64,7 +64,7 @@ def test_nothing_new_is_possible_before_everybody_spoke() -> None:
 
 
 MEANINGS = st.builds(
-    Meaning,
+    HandlerVersion,
     st.integers(1, 3),
     st.integers(0, 3),
     st.booleans(),
@@ -82,12 +82,12 @@ KNOWN = st.dictionaries(st.sampled_from("abc"), OFFERS, min_size=1)
 @settings(max_examples=examples(300))
 @given(KNOWN, st.sampled_from("abc"))
 def test_an_agreement_is_stable_and_every_node_can_run_it(
-    offers: dict[str, dict[str, tuple[Meaning, ...]]], me: str
+    offers: dict[str, dict[str, tuple[HandlerVersion, ...]]], me: str
 ) -> None:
     known = programs(**offers)
     now = agree({}, known, (), me)
     for name, said in now.items():
-        if isinstance(said, Meaning):
+        if isinstance(said, HandlerVersion):
             assert all(can(program.get(name, ()), said) for program in known.values())
         else:
             assert said and set(said) <= known.keys()
@@ -108,7 +108,7 @@ def test_a_stated_version_does_not_make_different_handlers_alike() -> None:
 
 @given(KNOWN, st.none() | st.integers(-(2**60), 2**60))
 def test_notes_come_back_as_they_were(
-    offers: dict[str, dict[str, tuple[Meaning, ...]]], shift_ms: int | None
+    offers: dict[str, dict[str, tuple[HandlerVersion, ...]]], shift_ms: int | None
 ) -> None:
     for offer in offers.values():
         program = Program(5, offer, shift_ms, started_ms=abs(shift_ms or 0))
@@ -117,7 +117,7 @@ def test_notes_come_back_as_they_were(
         assert read_agreement(agreement.encode()) == agreement
 
 
-def agreed_at(level: int, before: Meaning, *offered: Meaning) -> object:
+def agreed_at(level: int, before: HandlerVersion, *offered: HandlerVersion) -> object:
     current = Agreement(8, {"price": before})
     known = {str(nid): Program(9, {"price": (one,)}) for nid, one in enumerate(offered)}
     assert all(decode(encode(program)) == program for program in known.values())
@@ -129,7 +129,7 @@ def agreed_at(level: int, before: Meaning, *offered: Meaning) -> object:
 def test_sources_count_from_level_9_on_once_all_nodes_have_had_the_same(
     layout: tuple[int, ...],
 ) -> None:
-    released = Meaning(1, 7, False, 70, layout)
+    released = HandlerVersion(1, 7, False, 70, layout)
     counted, edited = released._replace(source=1), released._replace(source=2)
     assert agreed_at(8, released, counted, edited, released) == released
     assert agreed_at(8, released, counted, counted) == released
@@ -139,13 +139,16 @@ def test_sources_count_from_level_9_on_once_all_nodes_have_had_the_same(
 
 
 def test_the_older_fingerprints_follow_a_change_of_python() -> None:
-    older, newer = Meaning(1, 7, False, 70, source=1), Meaning(1, 8, False, 80, source=1)
+    older, newer = (
+        HandlerVersion(1, 7, False, 70, source=1),
+        HandlerVersion(1, 8, False, 80, source=1),
+    )
     assert agreed_at(9, older, newer, older) == older
     assert agreed_at(9, older, newer, newer) == newer
 
 
 def test_the_names_of_definitions_count_from_level_10_on() -> None:
-    nameless = Meaning(1, 7, False, 7, (), 7)
+    nameless = HandlerVersion(1, 7, False, 7, (), 7)
     named, twin = nameless._replace(named_source=1), nameless._replace(named_source=2)
     assert agreed_at(9, nameless, named, twin, nameless) == nameless
     assert agreed_at(10, nameless, named, named, named) == named

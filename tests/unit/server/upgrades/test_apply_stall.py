@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import Meaning
+from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import lacking
 from tests.sim.loop import HandLoop
@@ -21,7 +21,7 @@ class Scene:
         self.versions: Any = SimpleNamespace(
             refresh=lambda: None,
             may_be_unchanged=lambda name: False,
-            foreign={"price": Meaning(1, 7, False)},
+            foreign={"price": HandlerVersion(1, 7, False)},
             has_others=has_others,
         )
         state: Any = SimpleNamespace(fail=lambda text, _: self.said.append(text))

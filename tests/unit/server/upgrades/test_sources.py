@@ -118,11 +118,11 @@ MODULES = ("jobs", "steps", "plugin")
 
 
 @pytest.fixture
-def meaning_of(tmp_path, monkeypatch):
+def handler_version_of(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
     releases = itertools.count()
 
-    def meaning_of(texts, old="", new="", imports=("plugin",)):
+    def handler_version_of(texts, old="", new="", imports=("plugin",)):
         folder = tmp_path / str(next(releases))
         folder.mkdir()
         for name, text in itertools.zip_longest(MODULES, texts, fillvalue=""):
@@ -140,42 +140,46 @@ def meaning_of(tmp_path, monkeypatch):
             fingerprint._constants.cache_clear()
             reach._globals_of.cache_clear()
 
-    return meaning_of
+    return handler_version_of
 
 
 @pytest.mark.parametrize("style", PROGRAMS)
-def test_an_edit_counts_if_it_may_matter(meaning_of, caplog, style):
+def test_an_edit_counts_if_it_may_matter(handler_version_of, caplog, style):
     program = PROGRAMS[style]
-    before = meaning_of(program)
+    before = handler_version_of(program)
     assert ("handler 'run' gets code or values" in caplog.text) == (style not in FOLLOWED)
-    assert not before.is_same(meaning_of(program, "100", "200"))
+    assert not before.is_same(handler_version_of(program, "100", "200"))
     harmless = ("\n", "\r\n") if style in BY_MODULE else ("777", "888")
-    assert before.is_same(meaning_of(program, *harmless, imports=MODULES))
+    assert before.is_same(handler_version_of(program, *harmless, imports=MODULES))
 
 
-def test_a_stated_version_ends_the_warning_and_the_comparison(meaning_of, caplog):
+def test_a_stated_version_ends_the_warning_and_the_comparison(handler_version_of, caplog):
     program = [handler(f"{ADD}@raft.version(1)", "return globals()[words[1]]()")]
-    assert meaning_of(program).is_same(meaning_of(program, "100", "200"))
+    assert handler_version_of(program).is_same(handler_version_of(program, "100", "200"))
     assert not caplog.text
 
 
-def test_the_value_of_an_argument_does_not_count(meaning_of, monkeypatch):
+def test_the_value_of_an_argument_does_not_count(handler_version_of, monkeypatch):
     program = [f"{FACTORY}run = make(os.environ.get('JOBS_FEE'))"]
-    before = meaning_of(program)
+    before = handler_version_of(program)
     monkeypatch.setenv("JOBS_FEE", "5")
-    assert meaning_of(program) == before
+    assert handler_version_of(program) == before
 
 
-def test_all_files_count_for_a_handler_that_reaches_too_much(meaning_of, monkeypatch):
+def test_all_files_count_for_a_handler_that_reaches_too_much(handler_version_of, monkeypatch):
     monkeypatch.setattr(dependencies, "PIECES_MAX", 1)
     program = FOLLOWED["inner import"]
-    assert meaning_of(program) == meaning_of(program) != meaning_of(program, "777", "888")
+    assert (
+        handler_version_of(program)
+        == handler_version_of(program)
+        != handler_version_of(program, "777", "888")
+    )
 
 
-def test_the_order_of_changes_counts(meaning_of):
+def test_the_order_of_changes_counts(handler_version_of):
     program = [handler("FEES = []\nFEES.append(1); FEES.append(2)", "return FEES[0]")]
-    swapped = meaning_of(program, "1); FEES.append(2", "2); FEES.append(1")
-    assert not swapped.is_same(meaning_of(program))
+    swapped = handler_version_of(program, "1); FEES.append(2", "2); FEES.append(1")
+    assert not swapped.is_same(handler_version_of(program))
 
 
 def plans(member, *fees):
@@ -185,26 +189,29 @@ def plans(member, *fees):
 
 @pytest.mark.parametrize("member", ["fee =", "def fee(self): return"])
 @pytest.mark.parametrize("fees", [(0, 50, 0), (50, 0, 50)], ids=["twin", "swap"])
-def test_a_definition_that_takes_the_source_of_another_counts(meaning_of, member, fees):
-    before, after = meaning_of(plans(member, 0, 50, 50)), meaning_of(plans(member, *fees))
+def test_a_definition_that_takes_the_source_of_another_counts(handler_version_of, member, fees):
+    before, after = (
+        handler_version_of(plans(member, 0, 50, 50)),
+        handler_version_of(plans(member, *fees)),
+    )
     assert not before.is_same(after)
     assert before.without_names().is_same(after), "level 9 cannot tell them apart"
 
 
-def test_equal_definitions_in_several_modules_all_count(meaning_of):
+def test_equal_definitions_in_several_modules_all_count(handler_version_of):
     first = handler("import plugin, steps\nFEE = 0", "return FEE, steps.FEE, plugin.FEE")
-    before = meaning_of([first, "FEE = 50", "FEE = 50"])
-    assert not before.is_same(meaning_of([first, "FEE = 50", "FEE = 0"]))
+    before = handler_version_of([first, "FEE = 50", "FEE = 50"])
+    assert not before.is_same(handler_version_of([first, "FEE = 50", "FEE = 0"]))
 
 
-def test_a_definition_may_move_to_another_module(meaning_of):
-    moved = meaning_of([handler("from steps import add", "return add()"), ADD])
-    assert moved.is_same(meaning_of([handler(ADD, "return add()")]))
+def test_a_definition_may_move_to_another_module(handler_version_of):
+    moved = handler_version_of([handler("from steps import add", "return add()"), ADD])
+    assert moved.is_same(handler_version_of([handler(ADD, "return add()")]))
 
 
-def test_a_node_may_import_one_more_module_with_the_same_call(meaning_of):
+def test_a_node_may_import_one_more_module_with_the_same_call(handler_version_of):
     program = [f"{BANK}run = Bank(1).run", "from jobs import Bank\nBank(1).run"]
-    assert meaning_of(program).is_same(meaning_of(program, imports=MODULES))
+    assert handler_version_of(program).is_same(handler_version_of(program, imports=MODULES))
 
 
 PORTABLE = r'''
@@ -225,9 +232,9 @@ def run(node, post: raft.Key, heart: str = "\U0001fa77"):
 '''
 
 
-def test_a_fingerprint_is_the_same_on_every_python_and_in_every_release(meaning_of):
-    assert meaning_of([PORTABLE]).source == 2450060213
-    assert meaning_of([PORTABLE]).named_source == 2883307842
+def test_a_fingerprint_is_the_same_on_every_python_and_in_every_release(handler_version_of):
+    assert handler_version_of([PORTABLE]).source == 2450060213
+    assert handler_version_of([PORTABLE]).named_source == 2883307842
 
 
 def test_different_expressions_have_different_words():

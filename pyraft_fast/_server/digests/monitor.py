@@ -1,6 +1,6 @@
 """Exchanges digests with the other nodes, and keeps clients away from data that may be wrong.
 
-`Track` computes this node's digests, and `Judge` compares them. This module adds
+`RunningDigest` computes this node's digests, and `DigestComparer` compares them. This module adds
 the messages and the timers. When it learns of a difference, it starts a search for the culprit and
 tells `_server.repair`, which may call back:
 
@@ -17,18 +17,18 @@ from typing import Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._server.digests.culprit import CulpritSearch
-from pyraft_fast._server.digests.held_replies import HeldReplies
-from pyraft_fast._server.digests.judge import (
+from pyraft_fast._server.digests.comparer import (
+    DigestComparer,
     DigestReport,
     DigestRequest,
-    Judge,
     decode,
     encode,
 )
+from pyraft_fast._server.digests.culprit import CulpritSearch
+from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.digests.marker import mark_diverged, restart_advice
 from pyraft_fast._server.digests.peers import Peers
-from pyraft_fast._server.digests.running_digest import ALL, Track
+from pyraft_fast._server.digests.running_digest import ALL, RunningDigest
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.link.members import Members
@@ -51,7 +51,7 @@ CURE: Final = (
 )
 
 
-class Guard:
+class DivergenceMonitor:
     """Compares this node with the others, and holds its clients. Loop thread only.
 
     It calls into the shard through four functions:
@@ -76,9 +76,9 @@ class Guard:
         on_difference: Callable[[], None],
     ) -> None:
         mode = settings.digests
-        self.track = Track(mode, host.store)
-        self.judge = Judge(host.nid, self.track)
-        self.search = CulpritSearch(self.track, link.send_note)
+        self.running_digest = RunningDigest(mode, host.store)
+        self.comparer = DigestComparer(host.nid, self.running_digest)
+        self.search = CulpritSearch(self.running_digest, link.send_note)
         self.peers = Peers(loop.time)
         self._on_difference = on_difference
         self._on_wrong = on_wrong
@@ -88,7 +88,9 @@ class Guard:
         self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
         self.holder: HeldReplies | None = None
         if mode == ALL:
-            self.holder = HeldReplies(loop, lambda: self.track.index, lambda: self.agreed, arm)
+            self.holder = HeldReplies(
+                loop, lambda: self.running_digest.index, lambda: self.agreed, arm
+            )
 
         self._host = host
         self._loop = loop
@@ -103,26 +105,32 @@ class Guard:
 
     def members(self, members: Members) -> None:
         """Compare with these members from now on. The majority may change with them."""
-        self.judge.members(
+        self.comparer.members(
             (member.nid, member.incarnation, member.role == "voter") for member in members.members
         )
-        self.track.has_peers = not self.judge.alone
+        self.running_digest.has_peers = not self.comparer.alone
         self._changed()
 
     def turn(self) -> None:
         """Compare and report newly applied entries, before any reply is sent."""
-        track, judge = self.track, self.judge
-        if track.every and track.index != self._compared_index and not self._state.is_halted:
-            self._compared_index = track.index
-            waited = judge.waits
+        running_digest, comparer = self.running_digest, self.comparer
+        if (
+            running_digest.every
+            and running_digest.index != self._compared_index
+            and not self._state.is_halted
+        ):
+            self._compared_index = running_digest.index
+            waited = comparer.waits
             if waited:
-                judge.applied()
+                comparer.applied()
 
             # If any node is in mode `all`, its replies wait for our report, so we send it at once.
             # Otherwise one report covers all entries of REPORT_SECONDS.
-            if judge.is_asked_for_all or (track.fresh and self._is_due()):
+            if comparer.is_asked_for_all or (running_digest.fresh and self._is_due()):
                 self._send_report()
-            elif (track.fresh or track.has_new_outcomes) and not self._will_report:
+            elif (
+                running_digest.fresh or running_digest.has_new_outcomes
+            ) and not self._will_report:
                 self._will_report = True
                 wait = self._reported_at + REPORT_SECONDS - self._loop.time()
                 self._loop.call_later(max(wait, 0.0), self._send_late)
@@ -132,7 +140,7 @@ class Guard:
 
         # To save time, the shard skips this method while the flag is off. A new digest or a report
         # from another node turns it on again.
-        track.needs_guard = judge.waits or judge.is_asked_for_all
+        running_digest.needs_monitor = comparer.waits or comparer.is_asked_for_all
 
     def _is_due(self) -> bool:
         """Whether to report now. Reports are batched unless replies are waiting for them."""
@@ -141,7 +149,7 @@ class Guard:
     def _send_late(self) -> None:
         """Send the report that `turn` has put off, unless another has covered its entries."""
         self._will_report = False
-        if self.track.fresh or self.track.has_new_outcomes:
+        if self.running_digest.fresh or self.running_digest.has_new_outcomes:
             self.tick()
 
     def tick(self) -> None:
@@ -150,15 +158,15 @@ class Guard:
             self._send_report()
             self._release_if_confirmed()  # a sole voter gets no report that would do it
         if not self.search.names:
-            for nid, peer in self.judge.differing().items():
+            for nid, peer in self.comparer.differing().items():
                 self.search.begin(nid, peer)
 
     def _send_report(self) -> None:
         self._reported_at = self._loop.time()
-        if self.judge.alone:
-            self.track.take_fresh(0)  # discards them, or they would pile up
+        if self.comparer.alone:
+            self.running_digest.take_fresh(0)  # discards them, or they would pile up
         elif not self._state.is_partial():
-            self._link.send_note("", encode(self.judge.report()))
+            self._link.send_note("", encode(self.comparer.report()))
 
     def receive(self, nid: str, data: bytes) -> None:
         """Handle a note from another node."""
@@ -174,8 +182,8 @@ class Guard:
         if isinstance(note, DigestReport):
             self.peers.reported(nid, note.index)
             if not self._state.is_halted:
-                self.judge.receive(nid, note)
-                self.track.needs_guard = bool(self.track.every)
+                self.comparer.receive(nid, note)
+                self.running_digest.needs_monitor = bool(self.running_digest.every)
                 self._changed()
         elif isinstance(note, DigestRequest):
             self.search.answer(nid, note)
@@ -184,13 +192,13 @@ class Guard:
 
     def _changed(self) -> None:
         """Act on new information: warn of a difference, or release clients and replies."""
-        judge = self.judge
+        comparer = self.comparer
         if self._state.is_halted or self._state.is_partial():
             return
-        if self.track.mode == ALL:
-            self.agreed = judge.agreed()
+        if self.running_digest.mode == ALL:
+            self.agreed = comparer.agreed()
 
-        differing = judge.differing()
+        differing = comparer.differing()
         for nid in sorted(differing.keys() - self._warned):
             self._warn(nid, differing[nid].differs)
             self.search.begin(nid, differing[nid])
@@ -208,7 +216,7 @@ class Guard:
         """End a `hold` if a majority has confirmed the data, and no newer difference is open."""
         if not self.is_undecided or self._state.is_partial():
             return
-        if self.judge.agreed() >= self._awaited and not self.judge.is_undecided():
+        if self.comparer.agreed() >= self._awaited and not self.comparer.is_undecided():
             self.is_undecided = self._has_dropped = False
             self._host.log_info("a majority has confirmed this node's data; serving clients again")
             self._on_hold_changed()
@@ -216,7 +224,7 @@ class Guard:
     def _warn(self, nid: str, index: int) -> None:
         self._host.log_warn(
             f"node {nid} has differed from this node since entry {index} or earlier; "
-            f"a majority agrees with this node up to entry {self.judge.agreed()}"
+            f"a majority agrees with this node up to entry {self.comparer.agreed()}"
         )
 
     def hold(self, is_wrong: bool) -> None:
@@ -225,7 +233,7 @@ class Guard:
         Pass `is_wrong` if it is already certain that no majority has these data, or that a repair
         replaces them. Replies that have not been sent yet are then discarded.
         """
-        self._awaited = self.track.index
+        self._awaited = self.running_digest.index
         if is_wrong and not self._has_dropped:
             self._has_dropped = True
             self._on_wrong()
@@ -235,7 +243,7 @@ class Guard:
 
     def forget(self) -> None:
         """Compare afresh from this entry on, because some node's data are being replaced."""
-        self.judge.forget()
+        self.comparer.forget()
         self.search.clear()
         self._warned.clear()
         self._loop.call_soon(self.tick)
@@ -275,12 +283,12 @@ class Guard:
 
     def info(self) -> dict[str, object]:
         """Return the fields about digests and repairs for INFO."""
-        judge = self.judge
+        comparer = self.comparer
         return {
-            "digests": self.track.mode,
-            "digests_count": self.track.count,
-            "digests_agreed": judge.agreed() if self.track.every else 0,
-            "digests_agreed_by_all": judge.agreed_by_all() if self.track.every else 0,
-            "digests_differing": sorted(judge.differing()),
+            "digests": self.running_digest.mode,
+            "digests_count": self.running_digest.count,
+            "digests_agreed": comparer.agreed() if self.running_digest.every else 0,
+            "digests_agreed_by_all": comparer.agreed_by_all() if self.running_digest.every else 0,
+            "digests_differing": sorted(comparer.differing()),
             **self._host.store.databases.repairs.info(),
         }

@@ -1,4 +1,4 @@
-"""The digest judge, tested on fake nodes that may or may not receive each other's reports."""
+"""The digest comparer, tested on fake nodes that may or may not receive each other's reports."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from hypothesis import strategies as st
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native import _entry
-from pyraft_fast._server.digests.judge import (
+from pyraft_fast._server.digests.comparer import (
     PAIRS_MAX,
     WAITING_MAX,
+    DigestComparer,
     DigestReply,
     DigestReport,
     DigestRequest,
-    Judge,
     decode,
     encode,
     first_difference,
@@ -31,8 +31,8 @@ from pyraft_fast._server.digests.running_digest import (
     ENTRIES_MAX,
     OFF,
     SAMPLED,
+    RunningDigest,
     Sum,
-    Track,
 )
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._storage.snapshot import Meta, read_meta, write_snapshot
@@ -48,13 +48,13 @@ PAIRS = st.lists(st.tuples(WORDS, WORDS), max_size=5)
 
 
 class Machine:
-    """A node's track and judge. `do` applies an entry whose handlers stored `value`."""
+    """A node's running digest and comparer. `do` applies an entry whose handlers stored `value`."""
 
     def __init__(self, nid: str, mode: str = ALL, voters: str = "123", learners: str = "") -> None:
         self.store = Store()
         self.nid = nid
-        self.track = Track(mode, self.store)
-        self.judge = Judge(nid, self.track)
+        self.running_digest = RunningDigest(mode, self.store)
+        self.comparer = DigestComparer(nid, self.running_digest)
         self.row = BoundCommand("put", self._put, 0, 9, {})
         self.members(voters, learners)
 
@@ -62,28 +62,28 @@ class Machine:
         self.store.data["key"] = words[1]
 
     def members(self, voters: str, learners: str = "", reborn: str = "") -> None:
-        self.judge.members(
+        self.comparer.members(
             (nid, 2 if nid in reborn else 1, nid in voters) for nid in voters + learners
         )
 
     def do(self, *values: object) -> None:
         for value in values:
-            index = self.track.index + 1
-            if self.track.every and index % self.track.every == 0:
-                self.track.begin()
-                self.track.digested(self.row).function(None, ["put", value])
-                self.track.end(index)
-            self.track.index = index
-        self.judge.applied()
+            index = self.running_digest.index + 1
+            if self.running_digest.every and index % self.running_digest.every == 0:
+                self.running_digest.begin()
+                self.running_digest.digested(self.row).function(None, ["put", value])
+                self.running_digest.end(index)
+            self.running_digest.index = index
+        self.comparer.applied()
 
     def report(self) -> DigestReport:
-        note = decode(encode(self.judge.report()))
+        note = decode(encode(self.comparer.report()))
         assert isinstance(note, DigestReport)
         return note
 
     def receive(self, *others: Machine) -> None:
         for other in others:
-            self.judge.receive(other.nid, other.report())
+            self.comparer.receive(other.nid, other.report())
 
 
 def three(mode: str = ALL) -> tuple[Machine, Machine, Machine]:
@@ -95,10 +95,10 @@ def test_equal_nodes_agree() -> None:
     for machine in (one, two, three_):
         machine.do("a", "b", "c")
     one.receive(two)
-    assert (one.judge.agreed(), one.judge.agreed_by_all()) == (3, 0)
+    assert (one.comparer.agreed(), one.comparer.agreed_by_all()) == (3, 0)
     one.receive(three_)
-    assert one.judge.agreed_by_all() == 3
-    assert not one.judge.verdict() and not one.judge.differing()
+    assert one.comparer.agreed_by_all() == 3
+    assert not one.comparer.outvoted_by() and not one.comparer.differing()
 
 
 def test_the_minority_node_is_outvoted_and_the_others_go_on() -> None:
@@ -106,14 +106,14 @@ def test_the_minority_node_is_outvoted_and_the_others_go_on() -> None:
     for machine, value in ((one, "b"), (two, "b"), (odd, "c")):
         machine.do("a", value, "a")
     one.receive(odd)
-    assert not one.judge.verdict(), "node 2 may agree"
+    assert not one.comparer.outvoted_by(), "node 2 may agree"
     one.receive(two)
-    assert not one.judge.verdict()
-    assert [(nid, peer.differs) for nid, peer in one.judge.differing().items()] == [("3", 2)]
+    assert not one.comparer.outvoted_by()
+    assert [(nid, peer.differs) for nid, peer in one.comparer.differing().items()] == [("3", 2)]
     odd.receive(one)
-    assert not odd.judge.verdict(), "node 2 may agree"
+    assert not odd.comparer.outvoted_by(), "node 2 may agree"
     odd.receive(two)
-    assert odd.judge.verdict() == ["1", "2"]
+    assert odd.comparer.outvoted_by() == ["1", "2"]
 
 
 def test_all_nodes_are_outvoted_if_all_differ() -> None:
@@ -122,7 +122,7 @@ def test_all_nodes_are_outvoted_if_all_differ() -> None:
         machine.do(machine.nid)
     for machine in machines:
         machine.receive(*(other for other in machines if other is not machine))
-        assert machine.judge.verdict()
+        assert machine.comparer.outvoted_by()
 
 
 def test_both_nodes_are_outvoted_if_two_differ() -> None:
@@ -130,7 +130,7 @@ def test_both_nodes_are_outvoted_if_two_differ() -> None:
     one.do("a")
     two.do("b")
     one.receive(two)
-    assert one.judge.verdict(), "one of two is no majority"
+    assert one.comparer.outvoted_by(), "one of two is no majority"
 
 
 def test_a_learner_is_judged_and_does_not_judge() -> None:
@@ -139,10 +139,10 @@ def test_a_learner_is_judged_and_does_not_judge() -> None:
     for machine, value in zip([*voters, learner], "aab", strict=True):
         machine.do(value)
     learner.receive(voters[0])
-    assert learner.judge.verdict(), "the other voter alone is no majority"
+    assert learner.comparer.outvoted_by(), "the other voter alone is no majority"
     voters[0].receive(learner)
-    assert not voters[0].judge.verdict()
-    assert list(voters[0].judge.differing()) == ["3"]
+    assert not voters[0].comparer.outvoted_by()
+    assert list(voters[0].comparer.differing()) == ["3"]
 
 
 @pytest.mark.parametrize("mode", [SAMPLED, ALL])
@@ -151,11 +151,11 @@ def test_reports_that_come_early_wait_for_the_entry(mode: str) -> None:
     for number in range(40):
         one.do(number)
         two.do(number)
-        odd.judge.receive("1", one.report())
-        odd.judge.receive("2", two.report())
-    assert not odd.judge.verdict() and odd.judge.agreed() == 0
+        odd.comparer.receive("1", one.report())
+        odd.comparer.receive("2", two.report())
+    assert not odd.comparer.outvoted_by() and odd.comparer.agreed() == 0
     odd.do(*range(15), "other", *range(16, 33))
-    assert odd.judge.verdict() and odd.judge.differing()["1"].differs == 16
+    assert odd.comparer.outvoted_by() and odd.comparer.differing()["1"].differs == 16
 
 
 def test_late_reports_from_before_a_repair_do_not_count() -> None:
@@ -163,10 +163,10 @@ def test_late_reports_from_before_a_repair_do_not_count() -> None:
     one.do("a", "b")
     odd.do("c")
     late = odd.report()
-    one.judge.receive("3", late)
-    one.judge.forget()
-    one.judge.receive("3", late)
-    assert not one.judge.differing()
+    one.comparer.receive("3", late)
+    one.comparer.forget()
+    one.comparer.receive("3", late)
+    assert not one.comparer.differing()
 
 
 def test_a_lost_report_shows_in_the_sums() -> None:
@@ -179,8 +179,8 @@ def test_a_lost_report_shows_in_the_sums() -> None:
         machine.report()  # which is lost
         machine.do("a")
     odd.receive(one, two)
-    peer = odd.judge.differing()["1"]
-    assert odd.judge.verdict() and (peer.agreed, peer.differs) == (1, 3)
+    peer = odd.comparer.differing()["1"]
+    assert odd.comparer.outvoted_by() and (peer.agreed, peer.differs) == (1, 3)
 
 
 def test_modes_compare_what_they_share() -> None:
@@ -189,28 +189,28 @@ def test_modes_compare_what_they_share() -> None:
         machine.do(*range(20))
     sampled.receive(every)
     every.receive(sampled)
-    assert sampled.judge.agreed_by_all() == every.judge.agreed_by_all() == 20
-    assert sampled.judge.is_asked_for_all
+    assert sampled.comparer.agreed_by_all() == every.comparer.agreed_by_all() == 20
+    assert sampled.comparer.is_asked_for_all
     every.do(20, "other")
     sampled.do(20, 21)
     every.receive(sampled)
-    assert not every.judge.verdict(), "entry 22 is not sampled"
+    assert not every.comparer.outvoted_by(), "entry 22 is not sampled"
     for machine, values in ((sampled, range(22, 31)), (every, range(22, 31))):
         machine.do(*values)
     every.do("other")
     sampled.do("one")
     every.receive(sampled)
-    assert every.judge.verdict() and every.judge.differing()["1"].differs == 32
+    assert every.comparer.outvoted_by() and every.comparer.differing()["1"].differs == 32
 
 
 def test_a_node_that_digests_nothing_cannot_object() -> None:
     every, off = Machine("1", ALL, "12"), Machine("2", OFF, "12")
     every.do("a")
-    assert every.judge.agreed() == 0
+    assert every.comparer.agreed() == 0
     every.receive(off)
-    assert every.judge.agreed() == 1
+    assert every.comparer.agreed() == 1
     off.receive(every)
-    assert not off.judge.verdict()
+    assert not off.comparer.outvoted_by()
 
 
 def test_sums_outlive_a_restart_from_a_snapshot() -> None:
@@ -218,46 +218,46 @@ def test_sums_outlive_a_restart_from_a_snapshot() -> None:
     for machine, value in ((one, "b"), (two, "b"), (odd, "c")):
         machine.do("a", value)
     again = Machine("3")
-    again.track.replace(2, odd.track.saved())
+    again.running_digest.replace(2, odd.running_digest.saved())
     again.receive(one, two)
-    assert again.judge.verdict()
+    assert again.comparer.outvoted_by()
     cured = Machine("3")
-    cured.track.replace(2, one.track.saved())
+    cured.running_digest.replace(2, one.running_digest.saved())
     cured.receive(one, two)
-    assert not cured.judge.verdict() and cured.judge.agreed_by_all() == 2
+    assert not cured.comparer.outvoted_by() and cured.comparer.agreed_by_all() == 2
 
 
 @pytest.mark.parametrize("mode", [SAMPLED, ALL])
 def test_sums_with_other_beginnings_are_compared_from_the_first_common_index(mode: str) -> None:
     one, two = Machine("1", mode, "12"), Machine("2", mode, "12")
     one.do(*range(100))
-    two.track.replace(100, ())  # a snapshot without sums
+    two.running_digest.replace(100, ())  # a snapshot without sums
     one.receive(two)
-    assert one.judge.agreed_by_all() == 100
+    assert one.comparer.agreed_by_all() == 100
     for machine in (one, two):
         machine.do(*range(100, 120))
     one.report()
     two.report()
     one.receive(two)
     two.receive(one)
-    assert one.judge.agreed_by_all() == two.judge.agreed_by_all() == 120
+    assert one.comparer.agreed_by_all() == two.comparer.agreed_by_all() == 120
     one.do(*range(120, 140))
     two.do(*range(120, 127), "other", *range(128, 140))
     one.report()  # which is lost
     two.report()
     one.receive(two)
-    assert one.judge.verdict()
+    assert one.comparer.outvoted_by()
 
 
 def test_a_snapshot_of_another_mode_keeps_what_both_have() -> None:
     sampled = Machine("1", SAMPLED, "12")
     sampled.do(*range(40))
     every = Machine("2", ALL, "12")
-    every.track.replace(40, sampled.track.saved())
-    assert every.track.sampled == sampled.track.sampled
-    assert every.track.all == Sum(40, 0)
+    every.running_digest.replace(40, sampled.running_digest.saved())
+    assert every.running_digest.sampled == sampled.running_digest.sampled
+    assert every.running_digest.all == Sum(40, 0)
     every.receive(sampled)
-    assert every.judge.agreed_by_all() == 40
+    assert every.comparer.agreed_by_all() == 40
 
 
 def test_a_node_that_is_set_up_anew_is_believed_again() -> None:
@@ -265,26 +265,26 @@ def test_a_node_that_is_set_up_anew_is_believed_again() -> None:
     for machine, value in ((one, "a"), (two, "a"), (odd, "b")):
         machine.do(value)
     one.receive(two, odd)
-    assert list(one.judge.differing()) == ["3"]
+    assert list(one.comparer.differing()) == ["3"]
     one.members("123", reborn="3")
-    assert not one.judge.differing()
+    assert not one.comparer.differing()
     one.receive(odd)
     fresh = Machine("3")
-    fresh.track.replace(1, one.track.saved())
+    fresh.running_digest.replace(1, one.running_digest.saved())
     fresh.do("c")
     one.do("c")
     one.receive(fresh)
-    assert not one.judge.differing(), "its sums agree from the beginning of the log"
+    assert not one.comparer.differing(), "its sums agree from the beginning of the log"
 
 
 def test_strangers_and_old_entries_are_ignored() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     one.do(*range(ENTRIES_MAX + 100))
     two.do("other")
-    one.judge.receive("9", two.report())
+    one.comparer.receive("9", two.report())
     one.receive(two)
-    assert not one.judge.verdict(), "entry 1 is long forgotten"
-    assert one.judge.agreed() == 0
+    assert not one.comparer.outvoted_by(), "entry 1 is long forgotten"
+    assert one.comparer.agreed() == 0
 
 
 def test_the_history_of_digests_is_bounded() -> None:
@@ -292,34 +292,34 @@ def test_the_history_of_digests_is_bounded() -> None:
     for number in range(2 * ENTRIES_MAX):
         two.do(number)
         one.receive(two)
-    (peer,) = one.judge._peers.values()
+    (peer,) = one.comparer._peers.values()
     assert len(peer.early) == ENTRIES_MAX and len(peer.waiting) == WAITING_MAX
-    assert len(two.track._known) == ENTRIES_MAX
+    assert len(two.running_digest._known) == ENTRIES_MAX
     assert len(
         encode(DigestReport(ALL, 1, Sum(0, 2**64 - 1), None, [(2**64 - 1,) * 2] * PAIRS_MAX))
     )
-    track = one.track
+    running_digest = one.running_digest
     for index in range(1, 40):
-        track.begin()
+        running_digest.begin()
         for _ in range(4096):
-            track.digested(one.row).function(None, ["put", 1])
-        track.end(index)
-    assert sum(len(log) // 2 for log in track._details.values()) <= COMMANDS_MAX
-    assert track.details(39) is not None and track.details(1) is None
+            running_digest.digested(one.row).function(None, ["put", 1])
+        running_digest.end(index)
+    assert sum(len(log) // 2 for log in running_digest._details.values()) <= COMMANDS_MAX
+    assert running_digest.details(39) is not None and running_digest.details(1) is None
 
 
 def test_a_handler_that_is_replaced_while_it_is_looked_up_runs_no_more() -> None:
     worker = MergedWorker(None, BaseWorker(), RedisWorker())
     host: Any = SimpleNamespace(nid="1", worker_map={0: worker}, store=Store(), data_lock=RLock())
     host.command_gate = Gate()
-    rows, track = dispatch_table_of(host), Track(ALL, host.store)
+    rows, running_digest = dispatch_table_of(host), RunningDigest(ALL, host.store)
     for replaced in (False, True):
         version = rows.version
         row = rows.find_at(0, "set")
         assert row is not None
         if replaced:  # by another thread
             worker.handler["set"] = [lambda node, words: None, "we", 2, 2]
-        rows.cache_digested("set", track.digested(row), version)
+        rows.cache_digested("set", running_digest.digested(row), version)
         assert list(rows.digested) == ([] if replaced else ["set"])
 
 
@@ -327,12 +327,12 @@ def test_expired_keys_count() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     two.store.set_deadline("gone", 5)
     for machine in (one, two):
-        machine.track.begin()
+        machine.running_digest.begin()
         machine.store.begin(10)
-        machine.track.end(1)
-        machine.track.index = 1
+        machine.running_digest.end(1)
+        machine.running_digest.index = 1
     one.receive(two)
-    assert one.judge.verdict()
+    assert one.comparer.outvoted_by()
 
 
 @given(st.sampled_from([OFF, SAMPLED, ALL]), WORDS, SUMS, SUMS | st.none(), PAIRS)

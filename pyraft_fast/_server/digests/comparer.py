@@ -29,8 +29,8 @@ from pyraft_fast._server.digests.running_digest import (
     MODES,
     OFF,
     WORD,
+    RunningDigest,
     Sum,
-    Track,
 )
 from pyraft_fast.errors import ProtocolError
 
@@ -174,19 +174,19 @@ class PeerDigests:
         self.differs = min(self.differs or index, index)
 
 
-class Judge:
+class DigestComparer:
     """Compares this node's digests with those of the others. One thread."""
 
-    def __init__(self, nid: str, track: Track) -> None:
+    def __init__(self, nid: str, running_digest: RunningDigest) -> None:
         self._nid = nid
-        self._track = track
+        self._running_digest = running_digest
         self._peers: dict[str, PeerDigests] = {}
         self._incarnations: dict[str, int] = {}
         self.voters: list[str] = []
         self._floor = 0  # earlier entries are not compared any more
         self.waits = False  # we hold reports about entries not yet applied here
         # Some node holds back replies until the others have reported every entry.
-        self.is_asked_for_all = track.mode == ALL
+        self.is_asked_for_all = running_digest.mode == ALL
 
     def members(self, members: Iterable[tuple[str, int, bool]]) -> None:
         """Set the members, this node included, as (node id, incarnation, whether it votes).
@@ -204,7 +204,7 @@ class Judge:
 
     def forget(self) -> None:
         """Drop all differences, and ignore reports about the entries before the current one."""
-        self._floor = self._track.index
+        self._floor = self._running_digest.index
         for peer in self._peers.values():
             peer.differs = 0
             peer.bases.clear()
@@ -213,7 +213,7 @@ class Judge:
         """Recompute `waits` and `is_asked_for_all`, which are read too often to be properties."""
         peers = self._peers.values()
         self.waits = any(peer.early or peer.waiting for peer in peers)
-        self.is_asked_for_all = ALL in (self._track.mode, *(peer.mode for peer in peers))
+        self.is_asked_for_all = ALL in (self._running_digest.mode, *(peer.mode for peer in peers))
 
     @property
     def alone(self) -> bool:
@@ -222,7 +222,7 @@ class Judge:
 
     def receive(self, nid: str, report: DigestReport) -> None:
         """Process another node's report. Reports from non-members are ignored."""
-        if nid not in self._incarnations or not self._track.every:
+        if nid not in self._incarnations or not self._running_digest.every:
             return
         peer = self._peers.get(nid)
         if peer is None:
@@ -233,12 +233,12 @@ class Judge:
 
         # The other node may be ahead of us. `applied` compares that part when we get there.
         for index, digest in report.pairs[-PAIRS_MAX:]:
-            if index > self._track.index:
+            if index > self._running_digest.index:
                 if len(peer.early) < ENTRIES_MAX:
                     peer.early[index] = digest
             else:
                 self._compare(peer, index, digest)
-        if report.index <= self._track.index:
+        if report.index <= self._running_digest.index:
             self._compare_sums(peer, report)
         elif len(peer.waiting) < WAITING_MAX:
             peer.waiting.append(report._replace(pairs=[]))
@@ -246,7 +246,7 @@ class Judge:
 
     def applied(self) -> None:
         """Compare newly applied entries with the reports that arrived early."""
-        index = self._track.index
+        index = self._running_digest.index
         for peer in self._peers.values():
             for at in list(takewhile(lambda at: at <= index, peer.early)):
                 self._compare(peer, at, peer.early.pop(at))
@@ -258,13 +258,13 @@ class Judge:
         self._update_flags()
 
     def _compare(self, peer: PeerDigests, index: int, digest: int) -> None:
-        mine = self._track.digest_of(index)
+        mine = self._running_digest.digest_of(index)
         if mine is not None and mine != digest and index >= self._floor:
             peer.differ(index)
 
     def _compare_sums(self, peer: PeerDigests, report: DigestReport) -> None:
         """Compare a report's sums with ours at its index, and update `peer`."""
-        mine = self._track.at(report.index)
+        mine = self._running_digest.at(report.index)
         if mine is None or report.index < self._floor:
             return
 
@@ -284,7 +284,7 @@ class Judge:
 
     # Conclusions
 
-    def verdict(self) -> list[str]:
+    def outvoted_by(self) -> list[str]:
         """Return the voters that have outvoted this node, or [] if it may still have a majority.
 
         Of three voters, both others must differ from us. They need not agree with each other.
@@ -295,7 +295,7 @@ class Judge:
     def is_undecided(self) -> bool:
         """Whether a voter differs from us, and no majority is known to be on our side."""
         differs = [peer.differs for nid, peer in self.differing().items() if nid in self.voters]
-        return bool(differs) and (self.agreed() < max(differs) or bool(self.verdict()))
+        return bool(differs) and (self.agreed() < max(differs) or bool(self.outvoted_by()))
 
     def differing(self) -> dict[str, PeerDigests]:
         """The nodes whose data are known to differ from ours."""
@@ -313,7 +313,7 @@ class Judge:
         It is computed like Raft's commit index. A node in mode `off` counts as always agreeing.
         """
         if not self.voters:
-            return self._track.index
+            return self._running_digest.index
         indexes = Numbers()
         for nid in self.voters:
             indexes.append(self._agreed_of(nid))
@@ -321,11 +321,13 @@ class Judge:
 
     def agreed_by_all(self) -> int:
         """The highest index up to which every voter is known to have this node's data."""
-        return min((self._agreed_of(nid) for nid in self.voters), default=self._track.index)
+        return min(
+            (self._agreed_of(nid) for nid in self.voters), default=self._running_digest.index
+        )
 
     def _agreed_of(self, nid: str) -> int:
         if nid == self._nid:
-            return self._track.index
+            return self._running_digest.index
         peer = self._peers.get(nid)
         if peer is None:
             return 0
@@ -333,9 +335,15 @@ class Judge:
 
     def report(self) -> DigestReport:
         """Build this node's report, and mark its new digests as reported."""
-        track = self._track
-        pairs = track.take_fresh(PAIRS_MAX)
-        return DigestReport(track.mode, track.index, track.sampled, track.all, pairs)
+        running_digest = self._running_digest
+        pairs = running_digest.take_fresh(PAIRS_MAX)
+        return DigestReport(
+            running_digest.mode,
+            running_digest.index,
+            running_digest.sampled,
+            running_digest.all,
+            pairs,
+        )
 
 
 def first_difference(mine: list[tuple[int, int]], theirs: list[tuple[int, int]]) -> int:
