@@ -1,6 +1,7 @@
 #!/bin/sh
 # Replaces the pods that do not have the StatefulSet's newest template. Run it after `kubectl apply`.
 # Its arguments go to kubectl, as in: sh restart.sh --namespace shop
+# After `helm upgrade`, name the release: RELEASE=orders sh restart.sh
 #
 # It evicts pods instead of deleting them. While one pod is not ready, the disruption budget
 # protects the others, and the script waits. You can interrupt it and run it again.
@@ -8,7 +9,7 @@
 # A pod that waits for a migration is not ready either, though its node has a vote and current data.
 # The migration needs all pods replaced, so the script then asks the nodes instead of the budget.
 set -eu
-name=pyraft-fast
+name=${RELEASE:-pyraft-fast}
 pods="app.kubernetes.io/name=$name"
 
 generation=$(kubectl "$@" get statefulset $name -o 'jsonpath={.metadata.generation}')

@@ -1,8 +1,9 @@
-"""The systemd unit and the Compose file in examples/ start nodes with consistent settings."""
+"""The files for systemd, Compose, Kubernetes and Helm start nodes with consistent settings."""
 
 from __future__ import annotations
 
 import argparse
+import json
 import re
 import shlex
 import shutil
@@ -14,6 +15,7 @@ import pytest
 import yaml
 
 from pyraft_fast import raft
+from pyraft_fast._base.limits import GROUPS_MAX, MEMBERS_MAX
 from pyraft_fast._config.settings import Settings, memory
 from tests import ROOT
 from tests.support.deployment import SYSTEMD, unit
@@ -59,7 +61,7 @@ def test_the_unit_outlasts_a_busy_port_and_a_killed_snapshot() -> None:
 
 KUBECTL = """#!/bin/sh
 case $* in
-  "exec pyraft-fast-1"*) echo $VOTERS ;;
+  "exec ${RELEASE:-pyraft-fast}-1"*) echo $VOTERS ;;
   exec*) exit 1 ;;
   *spec.replicas*) echo 3 ;;
   *readyReplicas*) echo 3 3 ;;
@@ -69,14 +71,15 @@ esac
 """
 
 
+@pytest.mark.parametrize("release", ["", "shop"])
 @pytest.mark.parametrize(("voters", "evicts"), [(3, True), (5, False), (0, True)])
 def test_no_pod_is_evicted_while_voters_lack_pods(
-    tmp_path: Path, voters: int, evicts: bool
+    tmp_path: Path, voters: int, evicts: bool, release: str
 ) -> None:
     for name, text in {"kubectl": KUBECTL, "sleep": "#!/bin/sh\n"}.items():
         (tmp_path / name).write_text(text)
         (tmp_path / name).chmod(0o755)
-    env = {"PATH": f"{tmp_path}:/bin", "VOTERS": str(voters)}
+    env = {"PATH": f"{tmp_path}:/bin", "VOTERS": str(voters), "RELEASE": release}
     done = subprocess.run(["sh", ROOT / "examples/kubernetes/restart.sh"], cwd=tmp_path, env=env)
     assert (done.returncode == 0) == (tmp_path / "evicted").exists() == evicts
 
@@ -88,6 +91,23 @@ def test_pods_are_replaced_only_by_eviction_and_have_room_for_snapshots() -> Non
     flags = dict(flag.split("=", 1) for flag in container["args"])
     limit = memory(container["resources"]["limits"]["memory"])
     assert 0 < 2 * memory(flags["--maxmemory"]) <= limit
+
+
+def test_the_charts_values_are_those_of_the_stateful_set() -> None:
+    """This needs no Helm. tests/e2e/test_helm.py compares the whole manifests."""
+    values = yaml.safe_load((ROOT / "examples/helm/values.yaml").read_text())
+    spec = yaml.safe_load((ROOT / "examples/kubernetes/statefulset.yaml").read_text())["spec"]
+    (container,) = spec["template"]["spec"]["containers"]
+    (claim,) = spec["volumeClaimTemplates"]
+    assert spec["replicas"] == values["replicas"]
+    assert container["resources"]["requests"] == {"cpu": values["cpu"], "memory": values["memory"]}
+    assert claim["spec"]["resources"]["requests"]["storage"] == values["storage"]["size"]
+
+
+def test_the_charts_schema_has_the_limits_of_a_cluster() -> None:
+    schema = json.loads((ROOT / "examples/helm/values.schema.json").read_text())
+    assert schema["properties"]["replicas"]["maximum"] == MEMBERS_MAX
+    assert schema["properties"]["groups"]["maximum"] == GROUPS_MAX
 
 
 def test_three_nodes_of_compose_know_each_other() -> None:

@@ -1,0 +1,50 @@
+# docs/deployment.md says how to use this chart. Its objects are named after the release.
+
+image:
+  repository: pyraft-fast # with your registry in front
+  tag: latest
+  pullSecrets: [] # names of Secrets
+
+# Your own program, such as [python, /app/cas.py]. It gets the node's flags as arguments.
+command: []
+extraArgs: [] # more flags, such as --reads=lease
+env: [] # as in a container
+
+replicas: 3
+groups: 1 # with more, applications need a cluster client; see docs/sharding.md
+
+# For each pod, in Mi or Gi. The groups share one half as --maxmemory, and snapshots need the other.
+memory: 2Gi
+cpu: 500m
+
+storage: # for each pod; Kubernetes does not let an upgrade change it
+  size: 10Gi
+  className: "" # empty for the default class
+
+# A Secret with the keys `password` and `cluster-secret`. By default, it has the release's name.
+existingSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt turns on TLS, for clients and between nodes.
+  existingSecret: ""
+  authClients: true # clients must show a certificate too
+
+operator: # the login of backups and of Prometheus
+  user: default
+  passwordKey: password # a key of existingSecret
+
+serviceMonitor: # needs the Prometheus Operator
+  enabled: false
+  labels: {} # those that your Prometheus selects
+
+backup:
+  existingClaim: "" # a PersistentVolumeClaim turns on backups
+  schedule: "0 3 * * *"
+  keep: 14 # files
+
+restore: # `helm install` starts the new cluster from this backup
+  existingClaim: ""
+  file: "" # its path in that volume
+
+# The chart refuses an upgrade that needs preparation, and names the number that lets it through.
+confirmRevision: 0
