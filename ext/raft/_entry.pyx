@@ -75,11 +75,11 @@ cdef extern from "word_text.h":
     object name_text(const char* data, Py_ssize_t size)
 
 cdef extern from "crc32c.h":
-    int crc32c_uses_sse42
+    int crc32c_uses_hardware
     void crc32c_setup() noexcept nogil
     uint32_t crc32c_extend(uint32_t crc, const unsigned char* data, size_t size) noexcept nogil
     uint32_t crc32c_by_table(uint32_t crc, const unsigned char* data, size_t size) noexcept nogil
-    uint32_t crc32c_by_sse42(uint32_t crc, const unsigned char* data, size_t size) noexcept nogil
+    uint32_t crc32c_by_hardware(uint32_t crc, const unsigned char* data, size_t size) noexcept nogil
 
 cdef extern from "huge_pages.h":
     void use_huge_pages(const void* data, size_t size) noexcept
@@ -103,7 +103,7 @@ include "_entry_items.pxi"
 include "_entry_chunk.pxi"
 
 crc32c_setup()
-CRC32C_HARDWARE = bool(crc32c_uses_sse42)
+CRC32C_HARDWARE = bool(crc32c_uses_hardware)
 
 
 def packb(value, /):

@@ -39,8 +39,8 @@ def _crc32c_by(str way, data, uint32_t seed=0):
     cdef Py_buffer view
     PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
     try:
-        if way == "hardware" and crc32c_uses_sse42:
-            return crc32c_by_sse42(seed, <const unsigned char*> view.buf, <size_t> view.len)
+        if way == "hardware" and crc32c_uses_hardware:
+            return crc32c_by_hardware(seed, <const unsigned char*> view.buf, <size_t> view.len)
         return crc32c_by_table(seed, <const unsigned char*> view.buf, <size_t> view.len)
     finally:
         PyBuffer_Release(&view)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import platform
 from random import Random
 from typing import Any
 
@@ -51,6 +52,12 @@ def record_of(*commands: list[Any], index: int = 1) -> bytes:
 
 
 # Checksums
+
+
+@pytest.mark.skipif(platform.machine() not in ("aarch64", "arm64"), reason="needs arm64")
+def test_arm64_uses_its_instruction() -> None:
+    """Otherwise the tests below would check only the tables."""
+    assert _entry.CRC32C_HARDWARE
 
 
 @pytest.mark.parametrize(("data", "want"), KNOWN_CHECKSUMS, ids=lambda value: str(value)[:12])
