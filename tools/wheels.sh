@@ -36,7 +36,7 @@ for python in "$@"; do
     quietly env PATH="$tools:$PATH" auditwheel repair --wheel-dir "$venv/tagged" "$venv"/built/*.whl
     wheel=$(echo "$venv"/tagged/*.whl)
     quietly "$tools/twine" check --strict "$wheel"
-    quietly "$venv/bin/pip" install --prefer-binary "$wheel" # lupa has no wheel for Python 3.15
+    quietly "$venv/bin/pip" install --prefer-binary "$wheel"
     quietly "$venv/bin/python" tools/smoke_test.py
     mv "$wheel" dist/
     echo "built and tested dist/${wheel##*/}"

@@ -1,7 +1,7 @@
 /* Read-only access to the entries of a CPython dict, which are in insertion order, with gaps.
  *
  * An entry keeps its position until the dict is resized. `PyDict_Next` gives the same positions,
- * but it scans every gap and cannot say how many positions there are. CPython 3.10 to 3.14 use
+ * but it scans every gap and cannot say how many positions there are. CPython 3.10 to 3.15 use
  * the layout below (Objects/dictobject.c, pycore_dict.h). Each module calls `dict_layout_check`
  * at import. Unless that passes, these functions fall back to `PyDict_Next`. */
 #ifndef PYRAFT_FAST_DICT_LAYOUT_H

@@ -1,6 +1,6 @@
 /* Whether we may look inside CPython's private structures at all.
  *
- * Two conditions must hold. The interpreter must be one whose source we have read, and each
+ * Two conditions must hold. The interpreter must be one whose layouts we have checked, and each
  * structure must pass a test when the module that uses it is imported. Otherwise the code falls back
  * on the public API, which is slower for large data but gives the same answers. Setting
  * PYRAFT_FAST_PLAIN in the environment forces that fallback. */
@@ -11,7 +11,7 @@
 #include <stdlib.h>
 
 #if defined(__GNUC__) && !defined(Py_GIL_DISABLED) \
-    && PY_VERSION_HEX >= 0x030A0000 && PY_VERSION_HEX < 0x030F0000
+    && PY_VERSION_HEX >= 0x030A0000 && PY_VERSION_HEX < 0x03100000
 #define PRIVATE_LAYOUTS 1
 #else
 #define PRIVATE_LAYOUTS 0
@@ -19,6 +19,24 @@
 
 static inline int private_layouts_allowed(void) {
     return PRIVATE_LAYOUTS && getenv("PYRAFT_FAST_PLAIN") == NULL;
+}
+
+/* Whether this interpreter has arenas of 2 MB for huge pages, which is a build option from 3.15 on.
+ * We ask at run time, because a wheel may have been built for an interpreter without that option. */
+static inline int may_have_huge_arenas(void) {
+#if PY_VERSION_HEX >= 0x030F0000
+    PyObject *sysconfig = PyImport_ImportModule("sysconfig"), *option = NULL;
+    int may_have;
+    if (sysconfig != NULL)
+        option = PyObject_CallMethod(sysconfig, "get_config_var", "s", "PYMALLOC_USE_HUGEPAGES");
+    may_have = option == NULL || PyObject_IsTrue(option);
+    Py_XDECREF(option);
+    Py_XDECREF(sysconfig);
+    PyErr_Clear();
+    return may_have;
+#else
+    return 0;
+#endif
 }
 
 /* The bytes that an object says it has allocated beyond its own struct, or -1. */

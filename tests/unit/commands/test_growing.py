@@ -47,7 +47,7 @@ def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: in
             assert all(data[key] is model[key] for key in rng.sample(keys, min(50, len(keys))))
     assert list(data.items()) == list(model.items()), "in the same order"
     assert all(data.get(key) is value for key, value in model.items())
-    if sys.version_info < (3, 15):  # newer dict layouts are unknown, so Python grows them
+    if sys.version_info < (3, 16):  # newer dict layouts are unknown, so Python grows them
         assert grown or number < 100_000, "Python had to enlarge it at once"
 
 

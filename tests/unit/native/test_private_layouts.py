@@ -16,7 +16,7 @@ import pytest
 from pyraft_fast._native import _elements, _keyspace
 from tests import ROOT
 
-IS_KNOWN = sys.version_info < (3, 15) and not sysconfig.get_config_var("Py_GIL_DISABLED")
+IS_KNOWN = sys.version_info < (3, 16) and not sysconfig.get_config_var("Py_GIL_DISABLED")
 CHECKS = """
 #include "arenas.h"
 #include "deque_layout.h"
@@ -62,6 +62,13 @@ assert node.run("lrange", "list", "1", "-2") == words[1:-1]
 node.clock_ms += 5
 assert node.run("dbsize") == 2
 """
+HUGE_ARENAS_PROGRAM = """
+import sysconfig
+sysconfig.get_config_vars()["PYMALLOC_USE_HUGEPAGES"] = 1
+from pyraft_fast._native import _memory
+
+assert not _memory.knows_allocators
+"""
 SCAN_PROGRAM = """
 import time, timeit
 from pyraft_fast._native._elements import HashOrder
@@ -99,6 +106,12 @@ def test_a_different_layout_is_noticed(tmp_path: Path, case: str) -> None:
     subprocess.run(line, cwd=tmp_path, check=True)
     passed = ctypes.PyDLL(str(tmp_path / "c.so")).passed(ctypes.py_object(deque()))
     assert passed == 3 - len(MISTAKES[case])
+
+
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="arenas have only one size")
+def test_a_python_that_was_built_for_huge_pages_has_its_allocations_sampled() -> None:
+    """Its pools look as usual, but we would overlook its arenas, and so all small objects."""
+    subprocess.run([sys.executable, "-c", HUGE_ARENAS_PROGRAM], cwd=ROOT, check=True)
 
 
 def test_commands_work_through_the_public_api_alone() -> None:
