@@ -45,7 +45,7 @@ jobs:
           python-version: "3.12"
       - run: sudo apt-get update && sudo apt-get install -y redis-server redis-tools
       - if: matrix.target == 'test-libraries' # it installs Valkey from conda-forge
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       - if: matrix.target == 'soak' # other seeds every night
         run: echo "ARGS=--first $((GITHUB_RUN_NUMBER * 5000))" >> "$GITHUB_ENV"
       - run: make ${{ matrix.target }} PYTHON=python

@@ -10,12 +10,16 @@ env:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
+        runner: [ubuntu-24.04]
         python: ["3.10", "3.11", "3.12", "3.13", "3.14", "3.15"]
+        include:
+          - runner: ubuntu-24.04-arm
+            python: "3.14"
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,3 +29,20 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: sudo apt-get update && sudo apt-get install -y redis-server redis-tools
       - run: make test PYTHON=python
+
+  # Many tests read /proc or need other parts of Linux. A Mac runs those of the Raft rules and the
+  # machines, and then three real nodes.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    env:
+      PYRAFT_FAST_TEST_STRICT: "" # this runner has no Redis 7.0
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
+      - run: make pytest PYTHON=python ARGS="tests/unit/raft tests/unit/machines"
+      - run: python -m pip install . && python tools/smoke_test.py
