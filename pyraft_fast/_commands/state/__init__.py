@@ -1,1 +1,50 @@
-"""The replicated state: the store, its databases and their form in snapshots."""
+"""The replicated state: the data that the log builds on every node, and that snapshots save.
+
+Nodes that have applied the same log must give the same answers, although their clocks differ, they
+run different releases, and some have started from a snapshot. This package holds the state that
+commands work on, and the rules that keep it equal.
+
+Start with `store`. A `Store` is one database: a dict of keys (`ext/keyspace/_keyspace.pyx`), their
+deadlines, and the time of the current log entry. The store of database 0 owns all the others.
+
+    databases          store, databases, selection, view, interfaces
+    expiry             field_expiry, ttl_pause
+    rolling upgrades   agreement, rules, behaviour
+    snapshots          codes, stream_codes; for restored backups, counters and kinds
+    Redis' features    watches, scans, script_cache, script_limits, libraries, rng
+    plain handlers     value_check, undo, unstorable, pruning, copies, handler_warnings
+    nodes that differ  full_checks, repairs, entries
+    machines           computed, results, timer_holds
+    memory             footprint, background_jobs
+
+Terms
+-----
+- The *program* is the user's Python code. A *plain handler* is a function that it has registered as
+  a command. Every node runs a write handler, which changes `node.data` directly.
+- A *machine* is a class of the program with replicated fields. One node runs its writes, and the
+  log carries the results. Each dict field, or *table*, has a store of its own.
+- A *named store* has a name, or *title*, such as "shop.orders" in place of a database number.
+  Clients cannot select it. We also keep our own replicated records in such stores.
+- A command's *words* are its name and arguments, as in `["set", "k", "v"]`.
+- The *level* is the cluster's feature version. It is recorded in the log, and says which release's
+  behaviour all nodes follow.
+- A *digest* is a hash of a command's changes, by which nodes notice that they differ. That of a
+  handler or script is also called its *outcome*.
+- A key is *due* if its deadline has passed, but no log entry has removed it yet.
+- A value is *storable* if it comes back unchanged from a snapshot.
+- To save memory, a value may be *packed* into its snapshot bytes, and a long binary string may stay
+  undecoded, as a *raw text*. Commands give the same results for all forms.
+
+Threads
+-------
+Only the serving thread changes the data, and it holds `node.data_lock` while it applies entries. A
+program's threads may read. Snapshots are written by a forked child.
+
+What must always hold
+---------------------
+1. Only log entries change replicated state, and they take their time and random numbers from the
+   log. A read hides an expired key, but does not remove it.
+2. A node that has loaded a snapshot behaves like one that has applied the whole log. So a write
+   must not depend on anything local, such as a cache or whether a value is packed.
+3. An old entry keeps its effect. Any change to it, even a bug fix, needs a new level in `rules`.
+"""

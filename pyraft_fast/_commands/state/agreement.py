@@ -12,7 +12,11 @@ For example, all nodes run version 1 of `price`, and node 1 restarts with only v
 proposes to refuse `price` because of node 1. Once all nodes have version 2, it proposes that
 version. A `price` logged between the two proposals has no effect on any node.
 
-Level 1 has no agreement: each node runs the handlers in its own table.
+New clusters start at the highest level. An existing cluster moves up when all members know the
+level and a feature needs it, or on RAFT.UPGRADE. Until then, nodes can be downgraded. Level 1 has
+no agreement: each node runs the handlers in its own table.
+
+This module has only the agreement's types and encoding. `_server.upgrades` negotiates it.
 """
 
 from __future__ import annotations
@@ -26,9 +30,12 @@ from pyraft_fast.errors import ProtocolError
 
 LEVEL: Final = 10  # the highest level that this release supports
 LEVEL_MIN: Final = 5  # lower levels are replayed, but take no new writes
-# The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
+
+# These are the command names of agreement entries. A release that does not know a name logs it, so
+# each is worded as advice: "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
-# Releases from 0.5 on would accept any level. They stop at the entry that comes with the rise.
+# Releases from 0.5 on would accept an agreement with a level that they do not know. So a new level
+# comes with one of these entries, at which an older release stops.
 NEEDS_RELEASE: Final = {
     6: "this cluster needs release 0.6 or later",
     7: "this cluster needs release 0.7 or later",
@@ -37,20 +44,27 @@ NEEDS_RELEASE: Final = {
     10: "this cluster needs release 0.10 or later",
 }
 AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
+
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
-_PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
-KeyLayout: TypeAlias = tuple[int, ...]  # see `_commands.handlers.key_layouts`
-LAYOUT_LENGTH: Final = 5  # unless it is empty
+_PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")  # a name such as orders.add@2
+# Which words of a command are keys (`_commands.handlers.key_layouts`).
+KeyLayout: TypeAlias = tuple[int, ...]
+LAYOUT_LENGTH: Final = 5  # the length of a `KeyLayout` that is not empty
 
 
 class HandlerVersion(NamedTuple):
-    """Identifies one version of a command.
+    """Identifies one version of a program's write handler.
 
-    If `stated` is true, the program declared the version and we trust it. Otherwise the version is
-    1, and handlers are compared by the newest fingerprint that both have; 0 means unknown.
-    Agreements have `named_source` from level 10 on and `source` from level 9 on
-    (`_commands.sources`), `reach` from level 4 on (`_commands.reach`), and always `code`. Those
-    below level 8 have no `layout`, which never tells two versions apart.
+    If `stated` is true, the program declared `version`, and we trust it. Otherwise the version is
+    1, and handlers are compared by a *fingerprint*, which is a hash of their code. There are four
+    kinds, and we use the newest that both sides have. 0 means unknown.
+
+        code           at all levels
+        reach          from level 4 on (`_commands.reach`)
+        source         from level 9 on (`_commands.sources`)
+        named_source   from level 10 on; it also covers which definition has which source
+
+    `layout` is recorded from level 8 on, and plays no part in comparisons.
     """
 
     version: int
@@ -66,11 +80,14 @@ class HandlerVersion(NamedTuple):
         return self._replace(named_source=0)
 
     def without_source(self) -> HandlerVersion:
-        """This version as levels below 9 see it. They count only the code that it names."""
+        """This version as levels below 9 record it, without the two newest fingerprints."""
         return self._replace(source=0, named_source=0)
 
     def known_fields(self) -> list[Any]:
-        """Its fields in the form of release 0.9, or in that of 0.8 if it has no `source`."""
+        """The fields that release 0.9 knows, or those of 0.8 if there is no `source`.
+
+        A suspension stores this list as text (`repairs`), so its form must not change.
+        """
         fields = [self.version, self.code, self.stated, self.reach, self.layout]
         return [*fields, self.source] if self.source else fields
 
@@ -103,7 +120,7 @@ class Agreement(NamedTuple):
     index: int = 0  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
 
     def encode(self) -> bytes:
-        """For entries and snapshots."""
+        """The agreement as msgpack, for log entries and snapshots."""
         commands = {name: plain_value(value) for name, value in sorted(self.commands.items())}
         return packb([self.level, commands, self.shift_ms, self.index])
 
@@ -120,17 +137,24 @@ def read_agreement(data: bytes) -> Agreement:
 
 
 def read_value(value: list[Any]) -> HandlerVersion | Lacking:
-    """Decode one command's part of an agreement. Raises ValueError or TypeError."""
+    """Decode one command's part of an agreement. Raises ValueError or TypeError.
+
+    That part is either a list of node ids, or these fields, of which only three are required:
+
+        version, code, stated, reach, the five numbers of the layout, source, named_source
+    """
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
+
     version, code, stated, reach, *rest = value if len(value) > 3 else [*value, 0]
+    # There are at most two sources, so five or more numbers must begin with a layout.
     layout = tuple(map(int, rest[:LAYOUT_LENGTH])) if len(rest) >= LAYOUT_LENGTH else ()
     sources = map(int, rest[len(layout) :])
     return HandlerVersion(int(version), int(code), bool(stated), int(reach), layout, *sources)
 
 
 def plain_value(meaning: HandlerVersion | Lacking) -> list[int | str]:
-    """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
+    """The inverse of `read_value`. It omits unset fields, which older releases could not read."""
     if not isinstance(meaning, HandlerVersion):
         return [*meaning]
     if meaning.named_source:
@@ -149,5 +173,8 @@ def unpinned(name: str) -> str:
 
 
 def key_of(worker: int, name: str) -> str:
-    """A command's key in the agreement. Commands of extra workers are prefixed with the offset."""
+    """A command's key in the agreement: "price" in the node's first handler table (`worker` 0).
+
+    In a further table, it has that table's number in front: "1:price".
+    """
     return f"{worker}:{name}" if worker else unpinned(name)

@@ -1,5 +1,7 @@
 """Background work on the store, done in small steps between client requests.
 
+One thread serves all clients, so freeing or indexing a million elements at once would stall them.
+
 A background job is a function that works for a few milliseconds and returns whether it has more to
 do. It must not change anything that a handler could notice. `wake` is called when the first job is
 queued. The store's owner then calls `do_some` periodically until none are left.
@@ -15,7 +17,7 @@ from pyraft_fast._native._keyspace import free_some
 
 BackgroundJob = Callable[[], bool]
 FREED_PER_STEP: Final = 20_000  # elements
-GARBAGE_VALUES_MAX: Final = 256  # then further ones are freed at once, so that no backlog grows
+GARBAGE_VALUES_MAX: Final = 256  # values queued for freeing; any more are freed at once
 
 
 class BackgroundJobs:
@@ -26,10 +28,13 @@ class BackgroundJobs:
     def __init__(self) -> None:
         self._waiting: deque[BackgroundJob] = deque()
         self._garbage: list[object] = []
-        self._garbage_count = 0  # values that were added since it was last empty
+        self._garbage_count = 0  # values queued since `_garbage` was last empty
         self.wake: Callable[[], object] | None = None
-        self.indexing: dict[object, str] = {}  # tables that reads cannot use yet, by their view
-        self.may_answer = False  # the running read may return a future that a job sets
+
+        # Maps each index of a machine that is still being built to the name of its table.
+        self.indexing: dict[object, str] = {}
+        # True during a read that may return a future and finish as a job, such as a long DUMP.
+        self.may_answer = False
 
     def add(self, job: BackgroundJob) -> None:
         """Queue a job, unless it is already queued."""
@@ -40,7 +45,11 @@ class BackgroundJobs:
             self.wake()
 
     def free_later(self, value: object) -> None:
-        """Free a large value that has left the data in steps, if anybody runs the jobs."""
+        """Keep a large deleted value alive, and free it in steps.
+
+        If nobody runs the jobs, or too many values are waiting, this does nothing. The value is
+        then freed as soon as the caller drops it.
+        """
         if self.wake is not None and self._garbage_count < GARBAGE_VALUES_MAX:
             self._garbage.append(value)
             self._garbage_count += 1
@@ -52,7 +61,7 @@ class BackgroundJobs:
         return bool(self._garbage)
 
     def free_some(self) -> bool:
-        """The job that does so."""
+        """Free a portion of the queued values, and return whether any are left."""
         free_some(self._garbage, FREED_PER_STEP)
         if not self._garbage:
             self._garbage_count = 0

@@ -1,7 +1,12 @@
-"""The steps of commands that a store can be told to take differently.
+"""The current form of those steps of built-in commands that early releases did differently.
 
-They hang on the store, not on the dispatch, because a program's handler may call a built-in one
-directly. Changing a step changes what the log means, so it takes a new level.
+A node must replay an old log exactly as its release did, bugs included. To keep that code out of
+the commands, they call `store.behaviour` for each such step. For an old level, that is a subclass
+from `_legacy.commands.behaviours`. The methods here are trivial, and ignore some arguments, because
+they exist to be overridden.
+
+The store holds this object, rather than the dispatch table, because a program's handler may call a
+built-in command's function directly.
 """
 
 from __future__ import annotations
@@ -18,10 +23,12 @@ from pyraft_fast.errors import CommandError
 
 
 class Behaviour:
-    """Has no state. `Store.agree` chooses one for all databases."""
+    """The behaviour at current levels. It has no state; `Store.agree` chooses it by the level."""
 
+    # In this order: a str is digested by its UTF-8 bytes; a built-in command's in-place changes are
+    # digested; handlers and scripts have outcomes; programs get a `list` instead of a deque.
     digests_bytes = digests_updates = records_outcomes = has_plain_lists = True
-    guards_handlers = True  # their values are checked, and their requests return copies
+    guards_handlers = True  # handlers' values are checked, and their requests return copies
     watches_writes = True  # any write of a key ends its watches, and nothing else does
     computes_writes = True  # one node runs a machine's write, and the log carries its changes
     tracks_activity = True  # a stream's consumer records when it last got an entry
@@ -32,7 +39,10 @@ class Behaviour:
         return thresholds.expired_keys_max
 
     def deadline(self, ms: int, is_date: bool) -> int:
-        """The deadline for a time. Its sign names the clock, so times before 1970 become 0."""
+        """Encode a time as a deadline, which is negative if it is by the wall clock (`is_date`).
+
+        Since the sign is taken, a time before 1970 becomes 0, which has passed as well.
+        """
         return 0 if ms < 0 else -ms if is_date else ms
 
     def check_database(self, number: Hashable) -> None:
@@ -47,7 +57,10 @@ class Behaviour:
         return count_of(word)
 
     def matches_max(self, store: Any, sought: int, size: int) -> int:
-        """How many matches LPOS looks for. Its RANK and COUNT may add up to more than 64 bits."""
+        """How many matches LPOS looks for in a list of `size` elements.
+
+        `sought` comes from RANK plus COUNT. It is capped because that sum may not fit into 64 bits.
+        """
         return min(sought, size)
 
     def too_long(self, store: Any, first: int, second: int) -> CommandError:

@@ -1,8 +1,14 @@
-"""Converts stored values to plain msgpack data and back, so a snapshot restores the same state.
+"""Converts stored values to msgpack data and back, so that a snapshot restores the same state.
 
-A value becomes (type code, plain value). Plain means None, bool, int, float, str, bytes, and lists
-and dicts of those. Anything else that a handler stored, such as a tuple, a Decimal or a deeply
-nested value, is written as a flat list of tags, counts and leaves. Order is preserved
+msgpack knows only *plain* values: None, bool, int, float, str, bytes, and lists and dicts of those.
+So `freeze` turns a stored value into a type code and a plain value, and `thaw` reverses that:
+
+    "tea"                       PLAIN        "tea"
+    a sorted set with a=1, b=2  SORTED_SET   ["a", 1.0, "b", 2.0]
+    ("x", 7)                    TAGGED       [_TUPLE, 2, _LEAF, "x", _LEAF, 7]
+
+TAGGED covers whatever else a handler may store, such as a tuple, a Decimal or a deeply nested
+value. Its list is flat, so that it stays within the decoder's limit on nesting. Order is preserved
 wherever it can affect a result.
 
 A built-in `set` is refused, because its order differs between processes. A member of a str or int
@@ -57,18 +63,21 @@ DATABASE: Final = 11  # the database that the following items belong to
 LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
 EXPIRING_HASH: Final = 13  # each field with its value and its deadline
 KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})
-# The depth in a plain value at which a database may have raw texts. A stream is stored in the
-# encoding of snapshots, so it is not decoded at all.
+
+# Where long strings may stay undecoded when a snapshot is loaded: 0 is the value itself, and 1 its
+# elements. A stream keeps its entries in snapshot encoding, so those are not decoded at all.
 RAW_DEPTHS: Final = {PLAIN: 0, LIST: 1, HASH: 1, EXPIRING_HASH: 1, STREAM: ENCODED_ELEMENTS}
 
 _LEAVES: Final = frozenset({type(None), bool, int, float, str, RawText, bytes})
 _KEYS: Final = frozenset({int, str, bytes})  # the dict keys that the codec accepts
 _NESTING_MAX: Final = 100
 _PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, since files add levels of their own
-# Tags inside TAGGED values. Those of `_scalars` follow.
+# Tags inside TAGGED values. `_native._scalars` uses higher ones for decimals, dates and the like.
 _LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM, _EXPIRING = range(10)
 
-with suppress(LookupError):  # snapshots then `freeze` these types, which takes more memory
+# Show the native snapshot writer a sample of each type, so that it can read their attributes from
+# memory. If it cannot find them, snapshots fall back on `freeze`, which takes more memory.
+with suppress(LookupError):
     learn_layouts(
         short_list=RedisList(),
         long_list=LongList(),
@@ -111,7 +120,7 @@ def freeze(value: Any) -> tuple[int, Any]:
 
 
 def with_raw_texts(code: int, plain: Any) -> Any:
-    """Make the long values in a plain value raw, before a database gets it."""
+    """Turn the long binary strings of a plain value into raw texts, which take less memory."""
     depth = RAW_DEPTHS.get(code, -1)
     return make_raw(plain, depth) if depth >= 0 else plain
 
@@ -122,6 +131,7 @@ def _freeze(value: Any) -> tuple[int, Any]:
         return PLAIN, value
     if kind is Packed:
         return unpacked(value)
+
     if kind is RedisSet and is_plain(value.items):
         return SET, list(value.items)
     if kind is SortedSet:
@@ -136,6 +146,7 @@ def _freeze(value: Any) -> tuple[int, Any]:
         return (EXPIRING_HASH, flat) if is_plain(flat) else (TAGGED, _tag(flat, [_EXPIRING, 0]))
     if kind is TreeNode and _is_plain_tree(value, 0):
         return TREE, _plain_tree(value)
+
     if is_plain(value):
         return (HASH if kind is dict else PLAIN), value
     return TAGGED, _tag(value, [])
@@ -166,10 +177,11 @@ def thaw(code: int, value: Any) -> Any:
 
 
 def shift_clock(code: int, plain: Any, ms: int) -> None:
-    """Shift the times inside a plain value, for a cluster with a different log clock."""
+    """Add `ms` to the times in a plain value, in place, for a cluster with another log clock."""
     if code == STREAM:
         shift_times(plain, ms)
     elif code == EXPIRING_HASH:
+        # The list has three items for each field: its name, its value and its deadline.
         plain[2::3] = [shifted(deadline, ms) for deadline in plain[2::3]]
     elif code == TAGGED and plain[0] == _EXPIRING:
         flat = _untag_whole(plain[2:])
@@ -231,7 +243,10 @@ _IN_STEPS: Final[dict[int, Callable[[list[Any]], Generator[None, None, Any]]]] =
 
 
 def clone(value: Any, takes_enums: bool = True) -> Any:
-    """Make a deep copy. Raises CommandError if the value cannot be stored."""
+    """Make a deep copy. Raises CommandError if the value cannot be stored.
+
+    Members of enums become their values. Without `takes_enums`, they count as unstorable.
+    """
     kind = type(value)
     if kind in _LEAVES:
         return value
@@ -243,6 +258,8 @@ def clone(value: Any, takes_enums: bool = True) -> Any:
         return value.copy()
     if kind is dict and _LEAVES.issuperset(map(type, chain(value, value.values()))):
         return value.copy()
+
+    # Copy anything else by encoding and decoding it, which also checks that it can be stored.
     flat = _tag(value, [])
     for at, part in enumerate(flat):
         if (scalar := enum_value(part)) is not None:
@@ -253,6 +270,10 @@ def clone(value: Any, takes_enums: bool = True) -> Any:
 
 
 def _is_plain_tree(node: TreeNode, depth: int) -> bool:
+    """Whether a tree can be written as nested dicts.
+
+    None of its leaves may be a dict, since that would come back as a subtree.
+    """
     if depth >= _PLAIN_NESTING_MAX:
         return False
     return all(
@@ -289,6 +310,7 @@ def _tag(value: Any, out: list[Any], depth: int = 0) -> list[Any]:
     if kind in _LEAVES or enum_value(value) is not None:
         out += (_LEAF, value)
         return out
+
     if depth >= _NESTING_MAX:
         raise CommandError(f"values nested deeper than {_NESTING_MAX} cannot be stored")
     if kind is SortedSet:
@@ -298,6 +320,7 @@ def _tag(value: Any, out: list[Any], depth: int = 0) -> list[Any]:
     if kind is Stream:
         out += (_STREAM, freeze_stream(value))
         return out
+
     if kind is LongList:
         kind = RedisList
     elif kind is ExpiringHash:  # inside another value, its fields do not expire
@@ -348,6 +371,8 @@ def _untag(parts: Iterator[Any]) -> Any:
                 return mapping([(_untag(parts), _untag(parts)) for _ in range(payload)])
     except StopIteration:
         raise ValueError("it is truncated") from None
+
+    # Any other tag must be that of a scalar, such as a Decimal, whose payload is its text.
     if type(payload) is not str:
         raise ValueError(f"unknown tag {tag!r}")
     return decode_scalar(tag, payload)

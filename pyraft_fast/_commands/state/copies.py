@@ -1,5 +1,8 @@
 """Copies arguments and results, so that callers never hold a reference to stored data.
 
+A program calls its node within one process. If it got the stored list as a result and appended to
+it, that node's data would change without a log entry.
+
 Lists, dicts, sets and their subclasses are copied deeply. Strings and numbers are immutable and
 need no copy. Instances of a program's own classes are left to the program.
 """
@@ -17,6 +20,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import Encoded
 
+# Values of these types need no copy.
 FIXED: Final = frozenset(
     {type(None), bool, int, float, str, bytes, Encoded, PackedAnswer, RawReply}
 )
@@ -68,7 +72,10 @@ def copy_other(value: Any) -> Any:
 
 
 def copy_small(value: Any) -> Any:
-    """Like `copy_other`, but a large collection is returned as it is."""
+    """Like `copy_other`, but a large collection is returned as it is.
+
+    Read handlers get their values through this, and should not pay for a large copy at each call.
+    """
     return (
         copy_other(value)
         if isinstance(value, Sized) and len(value) <= thresholds.read_copy_values_max
@@ -76,7 +83,8 @@ def copy_small(value: Any) -> Any:
     )
 
 
-_VIEWS: Final[dict[type, Callable[[Any], Any]]] = {  # views would show later changes
+# A view such as `d.keys()` would show later changes to its dict, so it becomes a view of a copy.
+_VIEWS: Final[dict[type, Callable[[Any], Any]]] = {
     type({}.keys()): lambda names: dict.fromkeys(names).keys(),
     type({}.values()): lambda parts: dict(enumerate(map(copied, parts))).values(),
     type({}.items()): lambda items: {name: copied(part) for name, part in items}.items(),

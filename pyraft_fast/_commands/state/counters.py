@@ -30,13 +30,19 @@ def _set(items: dict[str, Item], key: object, value: object) -> None:
 
 
 def _get(state: State, field: str) -> Any:
+    """The value of one of the machine's single fields, or 0 if it was never stored."""
     return state[""][field][2] if field in state[""] else 0
 
 
 def _renumber(state: State, table: str, field: str, last: int) -> dict[int, str]:
-    """Number `field` of the stored dataclasses from `last + 1`; returns their keys by number."""
+    """Set `field` in the records of a table to `last + 1`, `last + 2` and so on.
+
+    Returns the records' keys by their new numbers.
+    """
     keys = dict(enumerate(state[table], last + 1))
-    for items in (state[table], state[table + SPARE]):  # a subclass may be in a migration
+
+    # During a migration, a second store has another version of each record, which must match.
+    for items in (state[table], state[table + SPARE]):
         for number, key in keys.items():
             if key in items:
                 _, code, stored, deadline = items[key]
@@ -46,12 +52,15 @@ def _renumber(state: State, table: str, field: str, last: int) -> dict[int, str]
 
 
 def _advance_locks(state: State, floor: int) -> int:
-    """Held locks get new tokens too, because `take` returns the token again to its holder."""
+    """Give the held locks tokens above `floor`, and return the highest.
+
+    They need new ones because `Locks.take` returns a lock's token again to its holder.
+    """
     return floor + len(_renumber(state, "holders", "token", floor))
 
 
 def _advance_config(state: State, floor: int) -> int:
-    """Every value gets a new version, so that watchers receive the restored one."""
+    """Give each value a version above `floor`, so that watchers receive it. Returns the highest."""
     names = _renumber(state, "entries", "version", floor)
     state["names"].clear()
     for version, name in names.items():
@@ -60,7 +69,12 @@ def _advance_config(state: State, floor: int) -> int:
 
 
 def _advance_queue(state: State, floor: int) -> int:
-    """Waiting jobs keep their ids. They move to `again`, since ids above `begun` have no gaps."""
+    """Make new job ids start above `floor`, and return it. Waiting jobs keep their ids.
+
+    A queue assumes that every id between its fields `begun` and `last` is a waiting job. So `begun`
+    must jump along with `last`, and the jobs that it passes go into `again`, the table of waiting
+    jobs with lower ids.
+    """
     for job in sorted(map(int, state["jobs"])):
         if job > _get(state, "begun"):
             _set(state["again"], job, True)
@@ -85,7 +99,10 @@ COUNTERS: Final = {
 
 
 def advanced(state: State, counter: Counter, floor: int) -> State | None:
-    """A copy with the counter at `floor` or above, or None if a subclass has changed its types."""
+    """Return a copy of `state` with the counter at `floor` or above.
+
+    Returns None if the items are not as we expect, because a subclass has changed their types.
+    """
     changed: State = defaultdict(dict, {part: dict(items) for part, items in state.items()})
     try:
         value = counter.advance(changed, max(floor, _get(state, counter.field)))

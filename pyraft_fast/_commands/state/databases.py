@@ -1,10 +1,12 @@
-"""The databases other than 0, each of which is a separate Store.
+"""Holds all stores of a node, and runs the operations that span them, such as FLUSHALL.
 
-A command's target in the log names its database (`_commands.targets`).
+As in Redis, clients can SELECT one of several numbered databases. Each is a separate `Store`, and
+the log records each command's database in its *target* (`_commands.targets`). A built-in command
+sees that store as `node.store`. A program's handlers work in database 0, unless they ask for their
+caller's (`_commands.handlers.databases`).
 
-A handler simply sees its database's store as `node.store`. Shared state, such as the time, is
-copied into a store when it is entered. A program's own handlers work in database 0, unless they ask
-for their caller's (`handlers.databases`).
+A log entry sets the time only in database 0. So always get another store through `enter`, which
+copies the time and the level into it.
 
 A store with a name instead of a number belongs to the program or the system, and holds things like
 the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore it.
@@ -30,7 +32,7 @@ from pyraft_fast._commands.words import int32
 from pyraft_fast._native._keyspace import DigestedCommand, Outcome
 from pyraft_fast.errors import CommandError, StorageError
 
-COUNT: Final = "databases"  # the name of an entry at `SYSTEM_TARGET`
+COUNT: Final = "databases"  # the name of the log entry that sets the number of databases
 COUNT_FIRST: Final = 16  # the number of databases until an entry changes it
 Number: TypeAlias = int | str  # a str names a store that clients cannot select
 T = TypeVar("T")
@@ -67,7 +69,7 @@ class OwnedDatabase(ScannedDatabase, Protocol):
 
 
 class _Part(NamedTuple):
-    """The attributes that `DigestedCommand` needs from a bound command."""
+    """Presents a function as a command, so that `DigestedCommand` can digest its changes."""
 
     name: str
     function: Callable[..., Any]
@@ -98,17 +100,17 @@ class Databases(Generic[StoreT]):
     def __init__(self, main: StoreT) -> None:
         self._main = main
         self._others: dict[Number, StoreT] = {}
-        self._titles: dict[str, list[str]] = {}  # by their part before the first dot
+        self._titles: dict[str, list[str]] = {}  # the names of the stores, by machine
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
-        self.seed = b""  # of the random numbers; see `rng`
+        self.seed = b""  # the cluster's seed for random numbers; see `rng`
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_digesting = False  # the entry being applied is digested
-        self.once: OnceSessions  # set by the applier, which runs the writes that they wrap
+        self.once: OnceSessions  # the record of retried writes; the applier sets it
         self.users = Users(self)
         self.repairs = Repairs(self)
         self.warnings = HandlerWarnings()
         self.full_checks = FullChecks(main.outcome, self.warnings)
-        # For program commands whose first argument is a key in a named store: that store's data.
+        # Maps the name of a machine's command to the table in which its first argument is a key.
         self.first_keys: dict[str, Any] = {}
 
     def __len__(self) -> int:
@@ -155,7 +157,10 @@ class Databases(Generic[StoreT]):
         return (store for store in self.all() if isinstance(store.number, int))
 
     def find(self, word: object, invalid: str = "") -> int:
-        """Parse a database number. Raises CommandError."""
+        """Parse a database number.
+
+        Raises CommandError, with the text `invalid` for a non-number.
+        """
         try:
             number = int32(word)
         except CommandError as error:
@@ -165,11 +170,16 @@ class Databases(Generic[StoreT]):
         return number
 
     def change(self, number: Number, name: str, run: Callable[[StoreT], T]) -> T:
-        """Run part of a command in another database, and include its changes in the digests."""
+        """Call `run` with a store, and return its result. Use this to write to another database.
+
+        A command's digest covers only its own database. So the changes of `run` get a separate
+        digest under `name`, unless that store is being digested already.
+        """
         self._main.behaviour.check_database(number)
         store = self.enter(number)
         if not self.is_digesting or store.tracker.is_digesting:
             return run(store)
+
         part = _Part(name_in(name, number), lambda node, words: run(store))
         changed: T = DigestedCommand(part, store.tracker, store.data, store.deadlines).function(
             None, None
@@ -177,7 +187,7 @@ class Databases(Generic[StoreT]):
         return changed
 
     def exchange(self, one: int, other: int) -> None:
-        """Swap the keys of two databases."""
+        """Swap the keys of two databases. The calls of `change` nest, so that both are digested."""
 
         def swap(store: StoreT) -> None:
             self.change(other, "swapdb", store.exchange)
@@ -192,7 +202,10 @@ class Databases(Generic[StoreT]):
                 self.change(other.number, "flushall", lambda store: store.flush(frees_later))
 
     def take_touched(self) -> list[Any]:
-        """The combined result of `ChangeDigest.take` for all stores."""
+        """Return and reset the digests of all stores, as alternating command names and digests.
+
+        The stores are sorted, because nodes may have created them in different orders.
+        """
         log = self._main.tracker.digest.take()
         others = {
             at: some for at, other in self._others.items() if (some := other.tracker.digest.take())
@@ -230,11 +243,11 @@ class Databases(Generic[StoreT]):
         return sum(len(store.data) for store in self.all())
 
     def growth_bytes(self) -> int:
-        """The memory of the hash tables that are being built."""
+        """The memory of the larger hash tables that are being built to replace full ones."""
         return sum(store.data.growth_bytes for store in [self._main, *self._others.values()])
 
     def second_passed(self) -> None:
-        """Do each store's periodic housekeeping."""
+        """Drop unused scan indexes, and start jobs to pack idle values and resize hash tables."""
         for store in self.all():
             store.scans.second_passed()
             if store.data.cool_some(1):

@@ -1,8 +1,15 @@
 """Expires the fields of hashes. As with keys, log entries remove them and reads only hide them.
 
-A hash keeps its own deadlines, so they follow it through RENAME and snapshots. Each database has an
-index of its hashes by their earliest deadline. The index may be early, and may name keys that are
-gone. It is corrected before it is believed, so its history never decides what expires.
+A hash keeps its own deadlines, so they follow it through RENAME and snapshots. To find the next
+field to expire without visiting every hash, each database has an index of its hashes by their
+earliest deadline.
+
+Commands do not update the index when they remove a deadline or a hash. Suppose fields expire at 10
+and 30, and HDEL removes the first: the index still says 10. A node that has loaded a snapshot since
+has 30. So we check an index entry against its hash before we act on it, and both nodes remove the
+same fields.
+
+A `clock` here is 0 for the log's clock, and 1 for the wall clock (see `store`).
 """
 
 from __future__ import annotations
@@ -17,7 +24,7 @@ from pyraft_fast._commands.state.watches import Watches
 from pyraft_fast._commands.types.hashes import ExpiringHash
 from pyraft_fast._native._deadlines import FieldDeadlines
 
-_SWEPT_PER_KEY: Final = 2
+_SWEPT_PER_KEY: Final = 2  # index entries that are checked for each one that is added
 
 
 class ObservedDatabase(Database, Protocol):
@@ -31,7 +38,7 @@ class ObservedDatabase(Database, Protocol):
 
 
 class FieldExpiry:
-    """The index of one store, which owns it."""
+    """Finds, hides and removes the expired fields in one store."""
 
     __slots__ = ("_indexes", "_store", "_swept")
 
@@ -49,7 +56,7 @@ class FieldExpiry:
         self._indexes, other._indexes = other._indexes, self._indexes
 
     def schedule(self, key: Hashable, value: ExpiringHash) -> None:
-        """Call this when a hash comes to a key, or has got a deadline."""
+        """Index a hash. Call this after it is stored at a key, or a field has got a deadline."""
         self._store.has_expiring_fields = True
         for clock, index in enumerate(self._indexes):
             first = value.field_deadlines.first(clock)
@@ -77,7 +84,7 @@ class FieldExpiry:
         return data.live(key) if data.kind(key) is ExpiringHash else None
 
     def _first(self, clock: int) -> tuple[int, Hashable] | None:
-        """The earliest deadline on one clock, and the key of its hash."""
+        """The earliest deadline on one clock and the key of its hash. Corrects stale entries."""
         index = self._indexes[clock]
         while (listed := index.first(clock)) is not None:
             value = self._hash_at(listed[1])
@@ -135,7 +142,10 @@ class FieldExpiry:
         return [key for key in keys if kind(key) is ExpiringHash and self.is_key_over(key)]
 
     def visible(self, value: ExpiringHash, fields: Iterable[Any] | None = None) -> dict[Any, Any]:
-        """A dict without the expired fields, which has at least the others among `fields`."""
+        """Return the hash as a read should see it, without its expired fields.
+
+        If `fields` is given, the result has only those. It may be `value` itself: do not change it.
+        """
         if fields is not None:
             return {f: value[f] for f in fields if f in value and not self.is_due(value, f)}
         if not value.field_deadlines.has_due(*self._clocks()):
@@ -170,12 +180,14 @@ class FieldExpiry:
         return count
 
     def _remove_from(self, key: Hashable, clock: int, now_ms: int, count_max: int) -> int:
+        """Remove up to `count_max` expired fields of one hash, and return how many were removed."""
         value: ExpiringHash = self._store.data.live(key)
         due: list[Any] = []
         deadlines = value.field_deadlines
         while len(due) < count_max and (first := deadlines.first(clock)) and first[0] <= now_ms:
             value.pop(first[1], None)
             due.append(first[1])
+
         if value:
             self._report(key, due)
         else:
@@ -183,5 +195,6 @@ class FieldExpiry:
         return len(due)
 
     def _report(self, key: Hashable, fields: list[Hashable] | None) -> None:
+        """Tell watches and subscribers that fields have expired; None means the whole hash."""
         self._store.watches.touched(key)
         self._store.changes.fields_expired(key, self._store.number, fields)

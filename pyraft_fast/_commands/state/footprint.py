@@ -2,6 +2,9 @@
 
 Python and malloc keep freed memory for reuse, so resident memory says little about the size of the
 data. We ask the allocators instead. A snapshot's fork is another process and is not counted.
+
+*Slack* is memory that is resident but not in use, as after a FLUSHALL. Some of it can never be
+returned, so we try only when it has grown well beyond what the last attempt left.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from pyraft_fast._native._memory import allocated_bytes, release
 USED_BYTES_MIN: Final = 64 * 1024  # never 0, so that `maxmemory 1` refuses writes as in Redis
 SLACK_BYTES_MIN: Final = 8 * MIB  # less free memory than this is not worth returning,
 SLACK_SHARE_MIN: Final = 0.125  # nor is less than this share of what is in use
-POOLS_PER_SECOND: Final = 4096  # about 50 MB, in about 20 ms
+POOLS_PER_SECOND: Final = 4096  # of Python's allocator: about 50 MB, in about 20 ms
 TIME_SHARE_MAX: Final = 0.002  # spent on looking for free memory
 
 
@@ -46,16 +49,17 @@ class Footprint:
         self._baseline_bytes = self._measure()
         self._startup_bytes, private_bytes = resident_bytes()
         self._peak_bytes = 0
-        self._slack_bytes = private_bytes - self._baseline_bytes  # that cannot be returned
+        self._slack_bytes = private_bytes - self._baseline_bytes  # the slack that we cannot return
         self._is_releasing = False
-        self._rest_seconds = 0
+        self._rest_seconds = 0  # until the next measurement
 
     def used_bytes(self) -> int:
         """The bytes that count against maxmemory: all memory in use beyond that at startup."""
         return self._account(self._measure())
 
     def _account(self, total_bytes: int) -> int:
-        # A table that is being built will soon replace another, and no key should go for it.
+        """Convert a measurement to the bytes that count against maxmemory, and update the peak."""
+        # While a hash table is resized, it exists twice. That must not cause evictions.
         passing_bytes = self._store.databases.growth_bytes()
         used = max(total_bytes - self._baseline_bytes - passing_bytes, USED_BYTES_MIN)
         self._peak_bytes = max(self._peak_bytes, used)
@@ -72,9 +76,12 @@ class Footprint:
                 self._slack_bytes = resident_bytes()[1] - self._measure()
 
     def _has_slack(self) -> bool:
+        """Measure whether enough memory is free to be worth returning, and set the next pause."""
+        # Asking malloc can be slow (heap_usage.h). If it takes 10 ms, we skip the next 5 seconds.
         began = time.thread_time()
-        total = self._measure()  # may be slow if we have to ask malloc; see heap_usage.h
+        total = self._measure()
         self._rest_seconds = int((time.thread_time() - began) / TIME_SHARE_MAX)
+
         slack = resident_bytes()[1] - total
         self._slack_bytes = min(self._slack_bytes, slack)
         worthwhile = max(SLACK_BYTES_MIN, SLACK_SHARE_MIN * self._account(total))

@@ -1,12 +1,18 @@
 """Checks large containers in full, a little after write handlers have fetched them.
 
-A handler's own check and digest see only a few entries of a large container, and note its key
-(`StoredContainers.unchecked`). `_server.digests.check_scheduler` proposes an entry with such keys.
-Every node then digests their values, replaces the members of enums, copies shared parts, and looks
-for values that cannot be stored.
+A handler that fetches a dict of 100,000 records may change any of them. Looking at them all after
+each call would be too slow, so the check and the digest that follow a handler see only a few. A
+difference between nodes, or a value that cannot be stored, could hide in the rest.
 
-The notes and the faults belong to one node, and are in no snapshot. So the entry's outcome depends
-only on its words and the data.
+So the key is noted in `StoredContainers.unchecked`, and `_server.digests.check_scheduler` later
+proposes a log entry with such keys. For each of them, every node then
+
+- digests the whole value, so that the nodes can be compared,
+- replaces members of enums by their values and copies shared parts, as a snapshot would, and
+- looks for a *fault*: a part that cannot be stored, and so makes snapshots fail.
+
+The noted keys and the faults are local to a node, and are in no snapshot. So the entry's digest
+must depend only on its words and the data.
 """
 
 from __future__ import annotations
@@ -34,11 +40,11 @@ logger = get_logger(__name__)
 
 FULL_CHECK: Final = "full check"  # the name of the entry, and the start of its outcomes' names
 VALUES_MAX: Final = 1_000_000  # in one container; a larger one would hold up clients for too long
-ENTRY_VALUES_MAX: Final = 100_000  # then the entry's other keys wait for the next one
-KEY_COST: Final = 50  # in values
+ENTRY_VALUES_MAX: Final = 100_000  # after so many, an entry leaves its other keys for the next
+KEY_COST: Final = 50  # the overhead of checking a key, as a number of values
 FAULT_COST: Final = 10  # describing a fault takes this many times as long as a check
-FAULTS_MAX: Final = 10  # that a node remembers
-OVERSIZED_MAX: Final = 10  # keys that it warns of
+FAULTS_MAX: Final = 10  # faults that a node remembers for its status
+OVERSIZED_MAX: Final = 10  # warnings about keys that are too large to check
 WAY_OUT: Final = "overwrite them or remove them with RAFT.REPAIR PRUNE, and then fix the handler"
 
 
@@ -49,7 +55,7 @@ def name_of(store: Database, key: Key) -> str:
 
 
 def handlers_in(outcome_name: str) -> list[str]:
-    """The handlers that had fetched the key of a check, by the name of its outcome."""
+    """Extract the handlers from a name like "full check of key 'a' after pay, refund"."""
     return outcome_name.rpartition(" after ")[2].split(", ")
 
 
@@ -61,10 +67,10 @@ class FullChecks:
         self._outcome = outcome
         self._oversized: set[str] = set()
         self.faults: dict[tuple[int | str, Key], str] = {}  # by database and key
-        self.cost = 0  # in values; the scheduler takes it off as time passes
+        self.cost = 0  # recent work, in values; the scheduler paces checks by it, and reduces it
 
     def run(self, store: Database, keys: Iterable[Key]) -> None:
-        """Apply an entry."""
+        """Check these keys in order, until the entry has used up its budget."""
         values = 0
         for key in keys:
             values += self._check(store, key)
@@ -73,27 +79,33 @@ class FullChecks:
 
     def _check(self, store: Database, key: Key) -> int:
         """Check one key, and return how many values that took."""
+        # The digest's name lists the handlers that fetched the key, so a repair can blame them.
         name = name_of(store, key)
         handlers = sorted(filter(None, store.tracker.stored.unchecked.pop(key, ())))
         suspects = f" after {', '.join(handlers) or 'a handler'}"
         check = FullCheck(store.data, key, VALUES_MAX)
         self._outcome.add_check(f"{FULL_CHECK} of {name}{suspects}", mix(digest(key), check.digest))
+
         cost = KEY_COST + min(check.values, VALUES_MAX)
         fault = ""
-        if check.has_unstorable or (store.number, key) in self.faults:  # it may have given up early
+        # A check that hits its limit may not reach a known fault, so look for that one again.
+        if check.has_unstorable or (store.number, key) in self.faults:
             cost *= FAULT_COST
             fault = snapshot_fault(store.data.get_unpacked(key))
         elif check.values > VALUES_MAX:
             self._warn_of_size(name)
+
+        # A value within the limit has no cycle, which `separate_shared` requires.
         separates = store.tracker.stored.surveys and check.values <= VALUES_MAX
         if separates and separate_shared(store.data, key, copy_other):
             self._warnings.warn(handlers[0] if len(handlers) == 1 else None, SHARED_PART, name)
+
         self.cost += cost
         self.note_fault(store, key, fault)
         return check.values
 
     def note_fault(self, store: Database, key: Key, fault: str) -> None:
-        """Record what makes snapshots of a key fail, for `status`. With "", nothing does."""
+        """Record why a key makes snapshots fail, and log it once. An empty `fault` clears that."""
         if fault and store.tracker.stored.keeps_values:
             store.tracker.stored.faulty.add(key)
 

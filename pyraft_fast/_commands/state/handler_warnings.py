@@ -1,6 +1,7 @@
 """Warnings about plain handlers that probably do not do what their author meant.
 
-Programs may rely on each of these behaviours, so nothing here changes data or replies.
+Programs may rely on each of these behaviours, so nothing here changes data or replies. Each text
+continues a sentence that begins with the handler's name: "handler 'pay' assigned to a key ...".
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The view that the parts of a store have of it. The store imports them, so they cannot name it."""
+"""Protocols that describe `Store` and `Databases` to the modules that those classes are built from.
+
+For example, `store` imports `watches`, whose code calls back into the store. Importing `Store`
+there would be a cycle, so it uses `Database` in its annotations.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,7 @@ class Database(Protocol):
 
 
 class NamedDatabases(Protocol):
-    """Access to the hidden stores of `Databases`, which documents these members."""
+    """Access to the named stores of `Databases`, which documents these members."""
 
     def __contains__(self, number: str) -> bool: ...
     def enter(self, number: int | str) -> Database: ...
@@ -48,7 +52,10 @@ class NamedDatabases(Protocol):
 
 
 class OnceSessions(Protocol):
-    """The record of writes that were sent with RAFT.ONCE; see `Once`."""
+    """Remembers the answers to RAFT.ONCE, so that a retried write takes effect only once.
+
+    `_commands.data.once` implements and documents it.
+    """
 
     def run(self, context: Any, words: Any) -> object: ...
     def end(self, until_ms: int, names: Any) -> None: ...

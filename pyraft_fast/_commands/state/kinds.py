@@ -1,7 +1,11 @@
-"""What the catalog says about a machine to code that runs without its class, such as `restore`.
+"""Tells code that runs without the user's program, such as `restore`, what kind a machine is.
 
-A program's own machine may have `entries`, `names` and a `version`, just like our `Config`. So the
-leader, which has the class, records what the machine is. Levels before 10 have no such record.
+A restore must adjust the counters of our ready-made machines (`counters`), and all timers. It
+cannot recognize them by their data: a program's own machine may have `entries`, `names` and a
+`version`, just like our `Config`.
+
+So the leader, which has the class, records the kind in the *catalog*: the named store with a JSON
+entry for each machine (`agreement.MACHINES`). Levels before 10 have no such record.
 """
 
 from __future__ import annotations
@@ -10,25 +14,29 @@ from typing import Final
 
 import msgspec
 
-SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
+# During a migration, "shop.orders@spare" holds the next or previous contents of "shop.orders".
+SPARE: Final = "@spare"
 
 
 class Kinds(msgspec.Struct, frozen=True, omit_defaults=True):
     """The kind of a machine and of its fields."""
 
-    machine: str = ""  # a key of `counters.COUNTERS` if it derives from that class of ours
+    machine: str = ""  # the ready-made class that it derives from, if `counters.COUNTERS` has that
     timers: list[str] = []  # the fields that are `Timers`
 
 
 class RecordedKinds(msgspec.Struct, frozen=True):
-    """That part of a machine's entry in the catalog."""
+    """The fields of a catalog entry that are needed to look up kinds. Others are ignored."""
 
     version: int = 0
     schema: dict[str, msgspec.Raw] = {}
     kinds: Kinds | None = None
 
     def has_timers(self, field: str) -> bool | None:
-        """Whether a field is one of timers. None if it is not recorded, as during its rollout."""
+        """Whether a field is a `Timers`.
+
+        Returns None if the catalog does not say, as for a new field during a rolling upgrade.
+        """
         if self.kinds is None or field not in self.schema:
             return None
         return field in self.kinds.timers
@@ -40,6 +48,9 @@ def read_kinds(entry: bytes | None) -> RecordedKinds:
 
 
 def split_title(title: str) -> tuple[str, str]:
-    """The machine and the table that a store belongs to. Its single values have the table ""."""
+    """Split a store's name into machine and table: "shop.orders" gives ("shop", "orders").
+
+    The store "shop" holds the fields that are not tables, and gives ("shop", "").
+    """
     machine, _, table = title.removesuffix(SPARE).partition(".")
     return machine, table

@@ -1,4 +1,8 @@
-"""The function libraries for FCALL. Like scripts, they are replicated and stored in snapshots."""
+"""The Lua libraries that FUNCTION LOAD has added, and whose functions FCALL runs.
+
+Any node may have to run a function, so libraries are replicated and stored in snapshots. This is
+only the registry of their source and names; `_commands.lua` runs them.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ class Function(NamedTuple):
 
 @dataclass
 class Library:
-    """A library's code, including its first line, and its functions."""
+    """A library's source, including its `#!lua name=...` line, and its functions."""
 
     name: str
     code: str
@@ -65,6 +69,7 @@ class Libraries:
                 f"libraries may have {LIBRARIES_BYTES_MAX:,} characters together; these have "
                 f"{size:,}"
             )
+
         if old is not None:
             self.remove(old.name)
         self.known[library.name] = library

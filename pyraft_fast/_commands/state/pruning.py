@@ -1,10 +1,14 @@
 """Two ways to get rid of the parts of a value that cannot be stored.
 
-`prune_value` removes them. That loses data, so it takes an operator's RAFT.REPAIR PRUNE; only the
-logs of older levels do it unasked.
+If a handler has left a Python set in `{"id": 7, "tags": {"a"}}`, every snapshot fails.
+`prune_value` leaves `{"id": 7}`, and `with_texts` gives `{"id": 7, "tags": "['a']"}`.
 
-A repair cannot wait for an operator. It needs a snapshot, and the nodes take no commands until they
-have loaded that. So it uses `with_texts`, which keeps what a person needs to restore the values.
+Pruning loses data, so an operator must ask for it with RAFT.REPAIR PRUNE. Only older levels do it
+automatically.
+
+A repair, which copies one node's data to those that differ, cannot wait for an operator: they take
+no commands until they have its snapshot. So it uses `with_texts`, which keeps what a person needs
+to restore the values.
 """
 
 from __future__ import annotations
@@ -20,14 +24,16 @@ from pyraft_fast._native._keyspace import storable_with_enums
 def prune_value(
     value: object, is_storable: StorableTest, depth: int, outer: tuple[int, ...] | None
 ) -> bool:
-    """Remove the unstorable parts of a container, and return whether the rest is storable.
+    """Remove a container's unstorable parts in place, and return whether the rest is storable.
 
-    `outer` has the ids of the containers around it, unless cycles are to be left alone.
+    `outer` has the ids of the containers around it, so that one that contains itself is removed.
+    Start with `()`, or with None not to look for cycles.
     """
     if outer and id(value) in outer:
         return False
     if is_storable(value) or depth == NESTED_MAX:
         return depth < NESTED_MAX
+
     outer = None if outer is None else (*outer, id(value))
     if isinstance(value, dict):
         for name in list(value):
@@ -39,6 +45,7 @@ def prune_value(
     elif isinstance(value, (list, RedisList)):
         value[:] = [part for part in value if prune_value(part, is_storable, depth + 1, outer)]
     elif isinstance(value, tuple):
+        # A tuple cannot lose an element, but the lists and dicts inside it can.
         for part in value:
             prune_value(part, is_storable, depth + 1, outer)
     elif isinstance(value, (RedisSet, SortedSet)):

@@ -1,6 +1,9 @@
 """The record of repairs, and the commands that they have suspended. Both are replicated state.
 
-`_server.repair.repair` declares a repair, and acts on its entry.
+A handler that is not deterministic leaves different data on different nodes. A *repair* ends that:
+a log entry declares whose data count, and the other nodes load them (`_server.repair`). The next
+call would cause another repair, so the command is *suspended*: all nodes refuse it until its code
+changes, or an operator sends RAFT.REPAIR RESUME.
 
 A command may differ only because a rolling restart is changing a setting that it reads. So a
 suspension records the two *sides* of the difference, with the time at which each node had started:
@@ -27,11 +30,11 @@ from pyraft_fast.errors import CommandError
 
 REPAIR: Final = "repair"  # the name of the entry
 RESUME: Final = "resume"  # the name of the entry that ends one suspension
-RECORD: Final = "repair:record"  # a store; no machine has such a name
-SUSPENDED: Final = "repair:suspended"  # another, with a `Suspension` for each command
+RECORD: Final = "repair:record"  # the named store with the count of repairs, and the suspects
+SUSPENDED: Final = "repair:suspended"  # the named store with a `Suspension` for each command
 SUSPENDED_MAX: Final = 1000  # then the oldest suspension ends
-SUSPECT: Final = "differed "  # in the record, before a command's name; the value is the time
-RECURS_MS: Final = 3_600_000  # a second difference within this time has consequences
+SUSPECT: Final = "differed "  # the key "differed pay" in RECORD holds the time when `pay` did
+RECURS_MS: Final = 3_600_000  # a command that differs twice within this time is suspended
 SCRIPTS: Final = ("script ", "function ")  # how the names of Lua code begin
 Side: TypeAlias = dict[str, int]  # when each of its nodes had started, in ms by its own clock
 
@@ -58,7 +61,7 @@ class Declaration(NamedTuple):
     deadline_ms: int  # a node that was cut off must not overrule the others an hour later
     nid: str
     at: int
-    sums: list[int]  # see `RunningDigest.saved`
+    sums: list[int]  # that node's running digests at that entry
     is_majority: bool  # a majority had those data
     culprit: str  # the handler or script that differed, FULL_CHECK or ""; see `Repairs.record`
     text: str  # what happened, for the operator
@@ -81,12 +84,15 @@ class RepairedDatabases(NamedDatabases, Protocol):
 
 
 def nothing_to_accept() -> NoReturn:
-    """Refuse RAFT.ACCEPT."""
+    """Refuse RAFT.ACCEPT, with which an operator accepts a replay that gave new results."""
     raise CommandError("this node has no new results to accept")
 
 
 class Repairs:
-    """Reads and changes the two stores. The serving side sets the hooks."""
+    """Reads and changes the stores RECORD and SUSPENDED.
+
+    `_server.repair` sets `on_entry`, which is called for each repair, and `accept`.
+    """
 
     def __init__(self, databases: RepairedDatabases) -> None:
         self._databases = databases
@@ -105,13 +111,15 @@ class Repairs:
         return int(self._get(RECORD, "count") or 0)
 
     def record(self, declaration: Declaration) -> None:
-        """Count a repair, and suspend its culprit.
+        """Count a repair, and suspend the command that caused it or mark it as a suspect.
 
-        It has a second chance if a majority agreed. So have the suspects of a full check, since
-        only one of them may be to blame.
+        If no majority had the same data, the command is suspended at once. Otherwise it becomes a
+        suspect, and is suspended if it differs again within `RECURS_MS`. The handlers that a full
+        check names get that second chance too, since only one of them may be to blame.
         """
         self._put(RECORD, "count", declaration.number)
         self._put(RECORD, "last", declaration.text)
+
         culprit, level = declaration.culprit, self._databases.enter(0).level
         has_chance = declaration.is_majority and level >= rules.RECURRING_DIFFERENCES
         is_unattributed = culprit == FULL_CHECK  # it cannot tell which handler is to blame
@@ -119,6 +127,7 @@ class Repairs:
             self._suspect(culprit)
         elif culprit:
             self._suspend(culprit, declaration.sides)
+
         for name in declaration.suspects:
             if self.is_suspect(name):
                 self._suspend(name, declaration.sides)
@@ -133,7 +142,7 @@ class Repairs:
         self._renew_commands()
 
     def is_suspect(self, name: str) -> bool:
-        """Whether a command has used up its first chance lately."""
+        """Whether a command has differed so recently that another difference would suspend it."""
         return self.has_differed(name, self._databases.enter(0).now_ms - RECURS_MS)
 
     def has_differed(self, name: str, since_ms: int) -> bool:
@@ -142,13 +151,14 @@ class Repairs:
         return at is not None and int(at) > since_ms
 
     def _suspect(self, name: str) -> None:
+        """Note that a command has differed now, and drop the notes that are too old to matter."""
         for key in list(self._databases.enter(RECORD).data):
             if key.startswith(SUSPECT) and not self.is_suspect(key.removeprefix(SUSPECT)):
                 self._databases.enter(RECORD).delete(key)
         self._put(RECORD, SUSPECT + name, self._databases.enter(0).now_ms)
 
     def clear(self) -> None:
-        """The operator has seen the repairs and the stopped scripts so far."""
+        """Mark the repairs so far as seen by the operator, and forget the stopped scripts."""
         self._put(RECORD, "cleared", self.count)
         clear_stops(self._databases)
 
@@ -169,20 +179,25 @@ class Repairs:
         return {name: Suspension.decode(self._get(SUSPENDED, name)) for name in list(names)}
 
     def end_suspension(self, name: str, encoded: str) -> None:
-        """Lift this very suspension. An entry that comes late must not lift the next one."""
+        """Lift a suspension if it is still `encoded`. A late entry must not lift a newer one."""
         if self._get(SUSPENDED, name) == encoded:
             self._databases.change(SUSPENDED, REPAIR, lambda store: store.delete(name))
             self._renew_commands()
 
     def _renew_commands(self) -> None:
+        """Apply the same agreement again, so that the dispatch table notices the suspensions."""
         main = self._databases.enter(0)
         main.agree(main.agreement)
 
     def _code_of(self, name: str, with_source: bool = True) -> str:
-        """The agreed version of a handler, in whichever worker. A script is named by its code."""
+        """A text that changes when a handler's agreed version does, in any handler table.
+
+        For a script it is always "[]". An edited script has another SHA-1, and so another name.
+        """
         agreed = self._databases.enter(0).agreement.commands
         versions = []
         for key, meaning in sorted(agreed.items()):
+            # The key is "pay", or "1:pay" in a further table.
             if not f":{key}".endswith(f":{name}"):
                 continue
             if isinstance(meaning, HandlerVersion):
@@ -194,14 +209,17 @@ class Repairs:
         return str(versions)
 
     def refusal(self, name: str) -> CommandError | None:
-        """The error for a handler or script that is suspended."""
+        """The error for a handler or script that is suspended, or None if it may run."""
         stored = self._get(SUSPENDED, name)
         if stored is None:
             return None
+
         code, sides = Suspension.decode(stored)
-        # A suspension from level 8 outlasts the rise that gives its handler a `source`.
+        # New code ends a suspension. An upgrade from level 8 adds a fingerprint to the same code,
+        # and must not end it, so we also compare without that fingerprint.
         if code not in (self._code_of(name), self._code_of(name, False)):
             return None
+
         restart = "when the nodes have been restarted, " if sides else ""
         return CommandError(
             f"'{name}' is suspended, because it had different results on different nodes; it runs "

@@ -1,12 +1,13 @@
 """Random numbers that are the same on every node, and cheap to seed for each command.
 
-A command's numbers follow from the cluster's seed and the command's place in the log. Places alone
-would repeat: in another group, after a restore, and in a copy of the cluster. All of those begin
-with a new term, so each leader puts a seed from its operating system into its first entry.
+SPOP must remove the same member everywhere. So a command's numbers follow from the cluster's seed
+and the command's position in the log. The position alone is not enough: another group, a restored
+backup or a copy of the cluster would draw the same "unique" ids again. All of those begin with a
+new term, so each leader puts a fresh seed from its operating system into its first entry.
 
-Older releases ignore those seeds, and leave them out of their snapshots. So a cluster has no seed
-until the agreement that raises it to `rules.RANDOM_SEEDS` brings one, or the snapshot that it is
-founded on. Until then, the place alone decides, and leaders' seeds are ignored.
+Older releases ignore those seeds, so below the level `rules.RANDOM_SEEDS` only the position counts.
+A cluster gets its first seed from the entry that raises it to that level, or from the snapshot that
+it is founded on.
 
 Seeding `random.Random` takes microseconds, longer than most commands run, so we use
 `_rng.Generator`. Its numbers can be predicted from earlier ones. Do not use it for secrets.
@@ -42,7 +43,7 @@ class SeededRandom(random.Random):
         return made
 
     def start(self, seed: bytes, stream: int) -> None:
-        """Begin one of a seed's sequences. The seed is empty in a cluster that has none yet."""
+        """Begin sequence number `stream` of a seed, which is empty if the cluster has none yet."""
         self._source.start(seed, stream)
         self._has_cluster_seed = bool(seed)
         self.gauss_next = None

@@ -1,13 +1,20 @@
 """Every behaviour that differs from the release before, and the level from which it holds.
 
-Nodes of different releases apply the same log, so a change to what an entry does waits for its
-level: `if store.level >= rules.LAST_ENTRY`. A write's spec names the level that introduced it.
-Older levels are only replayed, by the code in `_legacy`.
+Nodes of different releases apply the same log. If an upgraded node used a fix at once, its data
+would differ from the others'. So the code keeps both behaviours, and chooses by the cluster's level
+(`agreement`): `if store.level >= rules.LAST_ENTRY`.
+
+This file is an index. Each comment states the new behaviour; search for the name to find the code
+and the old behaviour. `Schedule`, `Queue` and `Limits` are machines in `ready`, and the *catalog*
+is the replicated record of each machine's version and schema.
+
+Two things are not listed: new write commands, whose specs name their level, and levels below 5,
+which `_legacy` replays (see `behaviour`).
 """
 
 from typing import Final
 
-# Level 5, release 0.5. The ready-made machines use these; old logs have their fingerprints.
+# Level 5, release 0.5. Keep these: the fingerprints of ready-made machines in old logs cover them.
 SPLIT_SLOTS: Final = 5  # Schedule stores the many jobs of one instant in several items
 ZONED_SCHEDULES: Final = 5  # Schedule allows for summer time, since only one node runs its writes
 ZOOKEEPER_EXTRAS: Final = 5  # the ZooKeeper port has TTL nodes, a super user and an import
@@ -32,14 +39,14 @@ UNTAKEN_JOBS: Final = 6  # `Queue.done` can remove a job that nobody has taken
 TRUE_IN_UNIONS: Final = 6  # a machine's answer of type `int | bool` or Any tells True from 1
 CUT_CYCLES: Final = 6  # a list that a handler has put into itself is taken out again
 HALF_DONE_WRITES: Final = 6  # a handler that has changed data cannot answer TRYAGAIN
-GROWN_CONTAINERS: Final = 6  # one that a handler has enlarged by an eighth is checked in full
+GROWN_CONTAINERS: Final = 6  # a container that has grown by an eighth is checked in full
 
 # Level 7, release 0.7
 STATED_EXPIRY: Final = 7  # in a write that a handler calls, longer text loses its expiry too
 EXACT_QUERIES: Final = 7  # in a write that a handler calls, indexes refuse misleading queries
 REVISED_READY_WRITES: Final = 7  # ready-made machines store windows, delays, retries and owners
 DEFAULTS_FOR_READS: Final = 7  # a read has a factory's default stored, whatever the factory's code
-SCRIPTS_WHEN_FULL: Final = 7  # a full node's scripts run, until their first write needs memory
+SCRIPTS_WHEN_FULL: Final = 7  # over maxmemory, a script runs until its first write needs memory
 NEWER_CODE_WRITES: Final = 7  # nodes that know this level pass writes to newer code, at any level
 CHANGE_SETS: Final = 7  # the calls of several batches share an entry, which is applied as a whole
 EXACT_VALUES: Final = 7  # a time is stored with its offset; pydantic checks its own limits
@@ -79,7 +86,7 @@ VACATED_SLOTS: Final = 9  # Schedule forgets the time of a job that is moved or 
 HELD_LONG_LISTS: Final = 9  # a list that a handler has got as a deque stays one until it returns
 
 # Level 10, release 0.10
-KEPT_VALUES: Final = 10  # a value that cannot be stored is undone or kept, and never deleted
+KEPT_VALUES: Final = 10  # an unstorable value is undone or reported, but never deleted
 TAGGED_SCALARS: Final = 10  # handlers can store decimals, dates, UUIDs and long integers
 HELD_CONTAINERS: Final = 10  # commands change a held list in place; checks follow what they move
 LIVE_ITERATORS: Final = 10  # a loop over a deque or a set follows the changes to it
@@ -90,7 +97,7 @@ PYRAFT_DEADLINES: Final = 10  # `set_ttl` and `check_ttl` act as in pyraft
 DICTS_AS_TREES: Final = 10  # the commands for hashes and for trees take each other's values
 NAMED_SOURCES: Final = 10  # a handler's fingerprint says which definition has which source
 RESTARTS_RESUME: Final = 10  # a suspension ends once one side of the difference has been restarted
-RECORDED_KINDS: Final = 10  # the catalog names ready-made machines and fields of timers
+RECORDED_KINDS: Final = 10  # the catalog marks ready-made machines and `Timers` fields
 WINDOWS_BY_END: Final = 10  # `Limits.give_back` and `amount` find a window by its end, like `use`
 WITHDRAWN_RUNS: Final = 10  # Schedule does not reuse the time of a run that a worker still has
 EXACT_CLASSES: Final = 10  # machines tell look-alike records apart, and do not rely on hashes

@@ -5,10 +5,16 @@ from. A cursor therefore stays valid on another node, after a restart and after 
 element that exists for the whole scan is always returned.
 
 The first call starts building an index by hash, a `HashOrder`. That takes 0.1 s per million
-elements, so it is done in steps. In the meantime a new scan gets the elements with the lowest
-hashes as they are found. Its cursor identifies this build and counts the elements received; another
-node does not recognize it and starts the scan over. A scan that arrives with a hash as its cursor
-gets empty pages until the index is complete.
+elements, so it is done in steps. In the meantime a new scan gets the *early* elements, whose hashes
+are below `EARLY_END`, as the build finds them. So there are three kinds of cursors:
+
+    0                    a new scan
+    below 2**32          a hash; the scan gets empty pages until the index is complete
+    serial * 2**32 + n   the scan has got n early elements from the build with that serial number;
+                         a node that does not have that build starts the scan over
+
+Such pages depend on how far one node has got. A script that every node runs needs *repeatable*
+pages instead, for which the index is completed first.
 """
 
 from __future__ import annotations
@@ -30,7 +36,7 @@ KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 1
 DEFAULT_COUNT: Final = 10
 DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
 DEFAULT_PAGE_MAX: Final = 250
-ORDERS_MAX: Final = 1024
+ORDERS_MAX: Final = 1024  # cached indexes in one database
 HASHES: Final = 1 << 32
 
 _KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
@@ -55,6 +61,7 @@ def elements_of(value: object) -> dict[Any, Any] | None:
 
 
 def _is_long(source: dict[Any, Any]) -> bool:
+    """Whether a collection has too much text for one reply, however few its elements are."""
     chars = 0
     for element, value in source.items():
         if isinstance(element, str):
@@ -112,9 +119,12 @@ class Scans:
     def repeatable_keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
         """Like `keys`, but the same on every node. It completes the index at once."""
         data = self._store.data
-        if self._generation != data.generation:  # the index would probably notice, but not surely
+        # The index refers to keys by their positions in the dict, which may have changed. Its own
+        # test for that can miss a change, so we rebuild it.
+        if self._generation != data.generation:
             self._generation = data.generation
             self._kept.pop(_KEYSPACE, None)
+
         order = self._order(_KEYSPACE)
         order.read(data, sys.maxsize)
         return repeatable_page(order, data, cursor, count)
@@ -149,11 +159,13 @@ class Scans:
         return False
 
     def _source(self, name: Hashable) -> dict[Any, Any] | None:
+        """The dict that an index covers, or None if it is gone or too small to need an index."""
         data = self._store.data
         source = data if name is _KEYSPACE else elements_of(dict.get(data, name))
         return source if source and len(source) > thresholds.whole_scan_elements_max else None
 
     def _order(self, name: Hashable) -> HashOrder:
+        """Get or create an index, and mark it as the most recently used."""
         kept = self._kept.pop(name, None) or _CachedIndex()
         kept.idle_seconds = 0
         self._kept[name] = kept
@@ -164,12 +176,14 @@ class Scans:
     def _step(
         self, name: Hashable, source: dict[Any, Any], cursor: int, count: int
     ) -> tuple[int, Sequence[Any]]:
+        """Do one step of indexing, and return the next cursor and a page of `source`."""
         if cursor == 0 and len(source) <= count:
             return 0, list(source)
         if count == DEFAULT_COUNT:
             # Each page costs a round trip to a majority, and COUNT is only a hint. Newer versions
             # of redis-cli spell the default out, so an explicit 10 is treated the same way.
             count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
+
         order = self._order(name)
         go_on = self._store.behaviour.scan_step(self._store, self._go_on)
         page: tuple[int, Sequence[Any]] | None = None
@@ -183,11 +197,13 @@ class Scans:
     def _go_on(
         self, order: HashOrder, source: dict[Any, Any], is_read: bool, cursor: int, count: int
     ) -> tuple[int, Sequence[Any]] | None:
+        """Return the next cursor and a page, or None if the index is stale and must be rebuilt."""
         serial, start = divmod(cursor, HASHES)
         is_own = serial == order.serial
         if is_own or not (is_read or 0 < cursor < HASHES):
             seen, keys = order.early(source, start if is_own else 0)
             return EARLY_END if is_read else order.serial * HASHES + seen, keys
+
         if not is_read:
             return cursor, ()
         return order.page(source, 0 if serial else start, count)

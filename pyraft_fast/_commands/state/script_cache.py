@@ -1,4 +1,8 @@
-"""The scripts that EVALSHA can run. They are replicated and stored in snapshots."""
+"""The Lua scripts that EVALSHA can run, by their SHA-1.
+
+Every node must find the same scripts when it applies an EVALSHA. So unlike in Redis, this cache is
+replicated and stored in snapshots.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +35,13 @@ class ScriptCache(OrderedDict[str, str]):
     def __init__(self) -> None:
         super().__init__()
         self.chars = 0
-        self.full_index = -1  # the last log entry that came from a full node; see `growth`
+
+        # The last log entry whose sender was over maxmemory. Nodes differ in their memory use, so
+        # scripts go by this mark when they refuse a write (`_commands.growth`).
+        self.full_index = -1
+
         # The log entry in which a script last ran out of steps, and all scripts that did so there.
+        # Further calls of them in the same entry fail at once.
         self.runaway_index = -1
         self.runaways: set[str] = set()
 

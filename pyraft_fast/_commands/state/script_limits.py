@@ -1,4 +1,12 @@
-"""The base of a script's budget, and the scripts that were stopped. Both are replicated state."""
+"""The replicated state behind the step limit of Lua scripts.
+
+Every node must stop an endless script at the same point, so its budget is counted in steps rather
+than in time. It has *base* steps, which CONFIG SET can change, and *extra* steps in proportion to
+the data that it finds (`_commands.lua.budget`).
+
+An endless loop of RPUSH leaves a long list, which would earn its next call a far larger budget. So
+we record the extra steps that a script had when it was stopped, and give it no more than those.
+"""
 
 from __future__ import annotations
 
@@ -6,21 +14,21 @@ from typing import Final
 
 from pyraft_fast._commands.state.interfaces import Database, NamedDatabases
 
-SHARED_SETTINGS: Final = "config:shared"  # a store; no machine has such a name
+SHARED_SETTINGS: Final = "config:shared"  # the named store for cluster-wide settings
 BASE_STEPS: Final = "raft-script-steps"  # a key in it, and the name for CONFIG
-STOPPED: Final = "scripts:stopped"  # a store, with the steps that each had on top of the base
+STOPPED: Final = "scripts:stopped"  # the named store with each stopped script's extra steps
 STOPPED_MAX: Final = 20  # then the oldest is forgotten
 
 
 def base_steps(databases: NamedDatabases) -> int:
-    """The base that CONFIG SET has chosen, or 0."""
+    """The base steps that CONFIG SET has chosen, or 0 if it has not."""
     if SHARED_SETTINGS not in databases:
         return 0
     return int(databases.enter(SHARED_SETTINGS).find(BASE_STEPS) or 0)
 
 
 def record_stop(databases: NamedDatabases, name: str, extra_steps: int) -> None:
-    """Remember that a script was stopped after it had written."""
+    """Remember that a script was stopped after it had written. Only its first stop counts."""
 
     def put(store: Database) -> None:
         store.put(name, str(extra_steps))
@@ -32,7 +40,7 @@ def record_stop(databases: NamedDatabases, name: str, extra_steps: int) -> None:
 
 
 def extra_steps_at_stop(databases: NamedDatabases, name: str) -> int | None:
-    """What a script had on top of the base when it was stopped, or None if it never was."""
+    """The extra steps that a script had when it was stopped, or None if it never was."""
     steps = databases.enter(STOPPED).find(name) if STOPPED in databases else None
     return None if steps is None else int(steps)
 
@@ -43,6 +51,6 @@ def stopped_scripts(databases: NamedDatabases) -> list[str]:
 
 
 def clear_stops(databases: NamedDatabases) -> None:
-    """Forget them."""
+    """Forget all stopped scripts, so that their budgets can grow again."""
     if stopped_scripts(databases):
         databases.change(STOPPED, STOPPED, lambda store: store.flush())

@@ -1,4 +1,8 @@
-"""Runs a command in the database that its caller has selected; see `databases`."""
+"""Runs a command in the database that its caller has chosen with SELECT.
+
+A built-in command is a function of `(node, words)` that works on `node.store`, which is database 0.
+To run it in another database, we pass it a proxy of the node with another `store`.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from pyraft_fast._commands.words import Words
 
 
 class DatabaseView:
-    """The node as a handler sees it in a database other than 0."""
+    """A proxy with its own `store`. All other attributes come from the real node, `outside`."""
 
     __slots__ = ("outside", "store")
 
@@ -25,7 +29,9 @@ class DatabaseView:
 def inside(node: Any, number: int) -> Any:
     """A view of the node whose store is database `number`."""
     outside = node.outside if isinstance(node, DatabaseView) else node
-    if number or outside.store.number:  # a program's handler may be in another database already
+
+    # The node's own store is not database 0 while a handler runs in its caller's database.
+    if number or outside.store.number:
         return DatabaseView(outside, outside.store.databases.enter(number))
     return outside
 
@@ -45,6 +51,9 @@ def select(node: Any, word: object) -> Any:
 
 
 def run_apart(node: Context, function: Callable[..., object], words: Words) -> object:
-    """Run a script's command in a database other than the one the script started in."""
+    """Run a script's command in a database other than the one the script started in.
+
+    The script's digest covers only the latter, so the command gets one of its own.
+    """
     store = node.store
     return store.databases.change(store.number, str(words[0]), lambda _: function(node, words))

@@ -1,9 +1,15 @@
-"""Converts a stream to and from its plain form in snapshots: `[state, groups, block ...]`.
+"""Converts a stream to and from its plain form: the nested lists that a snapshot holds (`codes`).
 
-An id is two numbers: milliseconds and sequence. A block lists each entry's id, word count and
-words. A group holds its name, last id and read counter, its consumers' names and times, and its
-pending entries. Each of those is an id, a consumer's index, a delivery time and a delivery count.
-If any consumer has been active, a last list has that time for each, or 0.
+    stream      [state, [group, ...], block, block, ...]
+    state       [last id, deleted id, added, free_entries, free_bytes, trail], as in `Stream`
+    block       for each entry: id, number of words, the words
+    group       [name, last id, entries read, consumers, pending] and perhaps `active`
+    consumers   for each consumer: name, time last seen
+    pending     for each entry: id, its consumer's index, delivery time, delivery count
+    active      for each consumer: when it last got an entry, or 0; left out if all are 0
+
+The lists with "for each" are flat. In memory an id is one integer of 128 bits. That is too long for
+msgpack, so here it takes two places: milliseconds and sequence number.
 """
 
 from __future__ import annotations
@@ -70,10 +76,12 @@ def _freeze_group(name: str, group: ConsumerGroup) -> list[object]:
 
 
 def shift_times(plain: list[Any], ms: int) -> None:
-    """Shift all times in a plain form, for a cluster with a different log clock."""
+    """Add `ms` to the groups' times, in place, for a cluster with a different log clock."""
     for _, _, _, _, consumers, pending, *rest in plain[1]:
         for active in rest:
             active[:] = [time_ms and time_ms + ms for time_ms in active]
+        # The time is the second of a consumer's two items, and the fourth of a pending entry's
+        # five.
         for times, first, step in ((consumers, 1, 2), (pending, 3, 5)):
             times[first::step] = [time_ms + ms for time_ms in times[first::step]]
 
@@ -81,7 +89,7 @@ def shift_times(plain: list[Any], ms: int) -> None:
 def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
     """Build a stream from its plain form, yielding now and then so that other work can run.
 
-    Each element of that form may still be encoded, which spares a snapshot's blocks the round trip.
+    Each element may still be msgpack bytes. Blocks are kept in that form, so need no decoding.
     Raises TypeError, ValueError or IndexError if the form is malformed.
     """
     value = Stream()
@@ -89,9 +97,11 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
     ms, sequence, deleted_ms, deleted_sequence = state[:4]
     value.last_id, value.deleted_id = _whole(ms, sequence), _whole(deleted_ms, deleted_sequence)
     value.added, value.free_entries, value.free_bytes, value.trail = state[4:]
+
     for block in plain[2:]:
         value.entries.append_block(EntryBlock(block if type(block) is bytes else packb(block)))
         yield
+
     for name, ms, sequence, read, consumers, pending, *rest in groups:
         group = value.groups[name] = ConsumerGroup(_whole(ms, sequence), read)
         yield from _thaw_group(group, consumers, pending)

@@ -1,7 +1,12 @@
-"""The holds that an operator has put on the timers of machines. They are replicated state.
+"""Works with the stored timers of machines, for code that may lack the program's classes.
 
-A hold names a timer's field and key, or else covers all timers. Nothing here needs the program's
-classes, since a node or a tool may lack them.
+A timer is a call of a machine's write that is to run later (`machines._classes.timers`). An
+operator can keep one timer or all of them from running, with RAFT.TIMER HOLD. Such *holds* are keys
+in a named store, and so are replicated.
+
+A timer that was set with a delay keeps that delay when the wall clock is corrected. For that, its
+field `clock` has the store's `shift_ms` at the time, as text. If it says "0" and the shift is now
+5000, the clock was set forward by 5 s, and the timer is due 5 s after its stored time.
 """
 
 from __future__ import annotations
@@ -45,15 +50,16 @@ def may_be_timer(title: object, stored: object) -> bool:
 
 
 def clock_correction(clock: str, shift_ms: int) -> timedelta:
-    """How far the wall clock has been moved since a timer noted its setting; see `Timer`."""
+    """How far the wall clock was set forward since a timer recorded `clock`, if it has."""
     is_set = SHIFT.fullmatch(clock)  # a program can store any text there
     return timedelta(milliseconds=shift_ms - int(clock) if is_set else 0)
 
 
 def with_clock_reset(stored: bytes, shift_ms: int) -> bytes:
-    """A timer for a restored cluster, whose clock has a shift of 0 where the old one had this.
+    """Convert an encoded timer for a restored cluster, so that `clock_correction` stays the same.
 
-    Its `clock_correction` stays the same. The other fields keep their bytes, whatever they hold.
+    The old cluster's shift was `shift_ms`, and the new one starts at 0. Only `clock` is decoded, so
+    the other fields keep their bytes.
     """
     timer: dict[str, Any] = msgspec.msgpack.decode(stored, type=dict[str, msgspec.Raw])
     clock = msgspec.msgpack.decode(timer["clock"]) if "clock" in timer else ""

@@ -37,6 +37,7 @@ def undo(store: Store, keys: list[Key], saved: dict[Key, Any]) -> bool:
     if stored.may_have_changed_others(store.data, keys):
         return False
 
+    # Rebuild and verify every old value before changing anything.
     old_values = {}
     for key in keys:
         if stored.has_created(key):
@@ -75,7 +76,7 @@ def _differs_only_in_faults(old: object, new: object) -> bool:
 
 
 def _rebuild(value: Any, saved: Any, stored: StoredContainers) -> object:
-    """A new container like `value` with the saved contents, or None. It leaves `value` alone."""
+    """Build the old container from `value` and its backup, or return None. Changes neither."""
     if isinstance(value, dict):
         old = type(value)(value)
         if isinstance(value, ExpiringHash):

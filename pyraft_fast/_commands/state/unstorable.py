@@ -1,4 +1,10 @@
-"""Describes the parts of a value that cannot be stored."""
+"""Finds the part of a value that a snapshot could not hold, and words the error for it.
+
+The native check (`_keyspace_storable.pxi`) only says yes or no. Once it has refused a value, this
+module walks it again, to tell the handler's author about the *fault*:
+
+    key 'ticket': a value of type set cannot be stored, at ['tags']; store None, bool, ...
+"""
 
 from __future__ import annotations
 
@@ -40,8 +46,10 @@ StorableTest: TypeAlias = Callable[[object], bool]  # the level decides whether 
 def snapshot_fault(value: object) -> str:
     """Say which part of a container makes snapshots fail, or return "" if none does."""
     if type(value) in PRUNABLE and not storable_with_enums(value):
+        # Snapshots can write some values that the check refuses, and older releases may have stored
+        # those. So we try to encode it.
         try:
-            packb(freeze(value)[1])  # older releases accepted more
+            packb(freeze(value)[1])
         except CommandError:
             return fault_in(value, storable_with_enums)
     return ""
@@ -82,7 +90,7 @@ def parts(value: object) -> Iterable[tuple[Any, object]]:
 
 
 def fault_in(value: object, is_storable: StorableTest, place: str = "", depth: int = 0) -> str:
-    """Say which part of a value cannot be stored, and where it is."""
+    """Say which part of an unstorable value is at fault. `place` is the path to `value`."""
     what = kind_of(value)
     if depth < NESTED_MAX:
         for slot, part in parts(value):
@@ -96,6 +104,6 @@ def fault_in(value: object, is_storable: StorableTest, place: str = "", depth: i
 
 def fault_of(key: object, value: object, is_storable: StorableTest) -> str:
     """The error message for a value that a handler tried to store."""
-    # RAFT.ONCE stores an error's text, so that of an older level must not change.
+    # RAFT.ONCE stores this text for retries. It is then data, and must not change within a level.
     types = STORABLE if entry_allows(rules.TAGGED_SCALARS) else FORMERLY_STORABLE
     return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value, is_storable)}; store {types}"

@@ -1,4 +1,11 @@
-"""A handler's view of its node's data: keys, deadlines and the time."""
+"""A handler's view of its node's data: keys, deadlines and the time.
+
+`DataView` gives a node `node.data`, `node.ttl` and the methods for expiry that handlers written for
+the pyraft library expect. Those take epoch seconds, whereas the store counts milliseconds.
+
+An expired key may still be in the store, waiting for its removal. So before a write handler uses a
+deadline, `tracker.expire_key` removes such a key. Otherwise `clear_ttl` could revive it.
+"""
 
 from __future__ import annotations
 

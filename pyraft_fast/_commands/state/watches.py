@@ -6,8 +6,8 @@ broken. If there are too many watches, the oldest are dropped and their clients 
 
 A key changes when it is set, deleted or given a new deadline. A command that fetches a container
 may also change it in place. A small container is compared with its earlier contents, and a large
-one is assumed to have changed. A write that stores an equal value says so (`Store.touch`). Reads
-that run on one node only (`counts`) must have no effect.
+one is assumed to have changed. As in Redis, a write that stores an equal value breaks a watch too,
+by calling `Store.touch`. A read that runs on one node only must never break one.
 
 Each database has its own watches. A watch that spans several must be intact in all of them.
 """
@@ -32,7 +32,7 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import StorageError
 
-# The names of entries at `SYSTEM_TARGET`.
+# The names of the log entries.
 WATCH, UNWATCH, EXEC = "watch", "unwatch", "exec"
 
 KEY_BYTES: Final = 64  # the overhead charged for each key and for each watch
@@ -62,10 +62,14 @@ def cost_of(keys: Iterable[Key]) -> int:
 
 
 def held_by(value: Any) -> Any:
-    """Copy a container's contents for a later comparison; None if that would take too long."""
+    """Copy a container's contents, to find out later whether it has changed in place.
+
+    Returns None if it is too large, or if `==` could miss a change, as from 1 to 1.0 or inside a
+    nested list. The caller must then assume a change.
+    """
     kind = type(value)
     if kind is Stream:
-        return value.items
+        return value.items  # a short summary, which differs after every change
     if kind is ExpiringHash and len(value) <= thresholds.watched_elements_max:
         fields = held_by(dict(value))
         return None if fields is None else [fields, dict(value.field_deadlines.items())]
@@ -102,8 +106,10 @@ class Watches:
             self._settle(key)  # earlier changes must not break this watch
         if is_new or watch in self._keys:
             self._add(watch, keys)
+
         if self._size > WATCHES_BYTES_MAX:
-            # Drop broken watches first, since nodes differ in which ones they have noticed.
+            # A node that has loaded a snapshot lacks the watches that were broken in place. Drop
+            # those here too, so that all nodes have the same size and evict the same watches.
             for key in list(self._before):
                 self._compare(key)
         while self._size > WATCHES_BYTES_MAX:
@@ -153,7 +159,7 @@ class Watches:
         return [watch for watch in self._keys if watch.incarnation == incarnation]
 
     def keep(self, origins: Iterable[int]) -> None:
-        """Drop the watches of all nodes that are not in `origins`."""
+        """Drop the watches of former members. `origins` has the current members' incarnations."""
         stay = set(origins)
         for watch in [key for key in self._keys if key.incarnation not in stay]:
             self.end(watch)
