@@ -175,8 +175,8 @@ cdef class Keyspace(GrowingDict):
         if self.exposed and PyDict_GetItemWithError(self, key) != <PyObject*> value:
             self.exposed.discard(key)
         if is_packed(<PyObject*> value):
-            return self.put(key, thawed(value) if self.warm_max < 0 else value)
-        if self.warm_max < 0 or is_narrow(<PyObject*> value):
+            return self.put(key, unpack(value) if self.warm_max < 0 else value)
+        if self.warm_max < 0 or never_packs(<PyObject*> value):
             return self.put(key, value)
         if Py_TYPE(value) == &PyUnicode_Type:
             return self.put(key, packed_text(value))
@@ -201,7 +201,7 @@ cdef class Keyspace(GrowingDict):
         write, and would then store the old contents.
         """
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
-        if found is NULL or is_fixed(found) or is_packed(found):
+        if found is NULL or is_scalar(found) or is_packed(found):
             return 0
         if refs_of(found) > 1 or (
             self.tracker.is_other_thread() and is_packed_in_python(<object> found)
@@ -222,11 +222,11 @@ cdef class Keyspace(GrowingDict):
             steps -= 1
         return before > len(self.warm) > self.warm_max
 
-    cdef object warmed(self, object key, object packed):
+    cdef object unpack_in_place(self, object key, object packed):
         """Unpack the value at `key`. A collection then stays unpacked."""
         cdef PyObject* found
         kept = packed  # keeps its address from being reused
-        value = thawed(kept, self.keeps_raw)
+        value = unpack(kept, self.keeps_raw)
         if type(value) is str or type(value) is bytes:
             return value
         found = PyDict_GetItemWithError(self, key)
@@ -240,21 +240,21 @@ cdef class Keyspace(GrowingDict):
         self.mark_warm(key)
         return value
 
-    cdef inline object held(self, object key, PyObject* found):
+    cdef inline object unpacked_at(self, object key, PyObject* found):
         """The value `found` at `key`, unpacked if necessary."""
-        return self.warmed(key, <object> found) if is_packed(found) else <object> found
+        return self.unpack_in_place(key, <object> found) if is_packed(found) else <object> found
 
     cpdef object live(self, object key):
         """The value at `key`, or None, without tracking."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
-        return None if found is NULL else self.held(key, found)
+        return None if found is NULL else self.unpacked_at(key, found)
 
     cpdef object get_unpacked(self, object key):
         """Like `live`, for reading only: the result may be a copy."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             return None
-        return thawed(<object> found) if is_packed(found) else <object> found
+        return unpack(<object> found) if is_packed(found) else <object> found
 
     def peek(self, key, stored, words, /):
         """Like `live`, but may return a view for a read with these words.
@@ -264,7 +264,7 @@ cdef class Keyspace(GrowingDict):
         if not is_packed(<PyObject*> stored):
             return stored
         view = open_view(self, key, stored, (<packed_value*> stored).code, words, False)
-        return self.warmed(key, stored) if view is None else view
+        return self.unpack_in_place(key, stored) if view is None else view
 
     def edit(self, key, words, new_kind, bint is_digested, /):
         """Like `get_for_update`, but may return a view for a write with these words.
@@ -285,8 +285,8 @@ cdef class Keyspace(GrowingDict):
         if is_packed(found) and not self.tracker.needs_value(key):
             view = open_view(self, key, stored, (<packed_value*> found).code, words, True)
             if view is not None:
-                return self.lent(key, view, is_digested)
-        return self.lent(key, self.held(key, found), is_digested)
+                return self.for_command(key, view, is_digested)
+        return self.for_command(key, self.unpacked_at(key, found), is_digested)
 
     def takes_raw(self, key, /):
         """Whether the container at `key` may get a raw text. Ask before fetching it."""
@@ -301,7 +301,7 @@ cdef class Keyspace(GrowingDict):
         """All keys and values, for reading only."""
         self.tracker.use_all_keys()
         return [
-            (key, thawed(value) if is_packed(<PyObject*> value) else value)
+            (key, unpack(value) if is_packed(<PyObject*> value) else value)
             for key, value in dict.items(self)
         ]
 
@@ -377,7 +377,7 @@ cdef class Keyspace(GrowingDict):
         if self.tracker.is_recording():
             self.tracker.note_write(key)
 
-    cdef object handed(self, object key, object value):
+    cdef object for_program(self, object key, object value):
         """A fetched value as a program gets it. Its lists are real ones, which JSON needs.
 
         A write handler gets the stored container, and a read handler gets a copy. Any other thread
@@ -386,7 +386,7 @@ cdef class Keyspace(GrowingDict):
         cdef KeyTracker tracker = self.tracker
         expose(self, key, value)
         # Old logs may rely on what a read has changed inside a write, which all nodes run.
-        if not tracker.has_plain_lists or is_fixed(<PyObject*> value):
+        if not tracker.has_plain_lists or is_scalar(<PyObject*> value):
             return value
         if tracker.in_write_handler():
             if type(value) is not dict and isinstance(value, deque):
@@ -417,25 +417,25 @@ cdef class Keyspace(GrowingDict):
         self.put(key, items)
         return items
 
-    cdef object walked(self, object key):
+    cdef object for_loop(self, object key):
         """The value at `key`, as a loop over all values gets it."""
         if self.tracker.tracks_holds():
             return self[key]
-        value = self.handed(key, self.live(key))
-        if self.tracker.in_write_handler() and not is_fixed(<PyObject*> value):
+        value = self.for_program(key, self.live(key))
+        if self.tracker.in_write_handler() and not is_scalar(<PyObject*> value):
             self.tracker.stored.check_at_end(key)  # older levels do not track each key of the loop
         return value
 
-    cdef object fetched(self, object key, PyObject* found):
+    cdef object hand_out(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
         self.tracker.guard.change(key)
         if self.tracker.in_write_handler():
             grow_value(self, key, found)
-        value = self.held(key, found)
-        if self.tracker.in_machine_write() and not is_fixed(<PyObject*> value):
+        value = self.unpacked_at(key, found)
+        if self.tracker.in_machine_write() and not is_scalar(<PyObject*> value):
             expose(self, key, value)
             return self.tracker.machine_copies.get(key, value, self.tracker.has_plain_lists)
-        given = self.handed(key, value)
+        given = self.for_program(key, value)
         if self.tracker.is_recording():
             self.tracker.note_fetch(key, value if type(given) is _ReadOnlyList else given)
         return given
@@ -445,9 +445,9 @@ cdef class Keyspace(GrowingDict):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             raise KeyError(key)
-        if is_narrow(found):  # immutable
+        if never_packs(found):  # immutable
             return <object> found
-        return self.fetched(key, found)
+        return self.hand_out(key, found)
 
     def get(self, key, default=None, /):
         """As `dict.get`."""
@@ -455,9 +455,9 @@ cdef class Keyspace(GrowingDict):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL or self.tracker.hides(key):
             return default
-        if is_narrow(found):  # immutable
+        if never_packs(found):  # immutable
             return <object> found
-        return self.fetched(key, found)
+        return self.hand_out(key, found)
 
     def get_for_update(self, key, bint is_digested, /):
         """Like `get`, for built-in handlers that may change a container in place."""
@@ -466,10 +466,10 @@ cdef class Keyspace(GrowingDict):
         if found is NULL:
             return None
         grow_value(self, key, found)
-        return self.lent(key, self.held(key, found), is_digested)
+        return self.for_command(key, self.unpacked_at(key, found), is_digested)
 
-    cdef object lent(self, object key, object value, bint is_digested):
-        if not is_fixed(<PyObject*> value):
+    cdef object for_command(self, object key, object value, bint is_digested):
+        if not is_scalar(<PyObject*> value):
             self.tracker.check_update(key)
         if self.tracker.is_recording():
             self.tracker.note_fetch(key, value, is_digested)
@@ -496,14 +496,14 @@ cdef class Keyspace(GrowingDict):
         tracker.check_change(key)
         tracker.expire(key)
         if not tracker.is_recording():
-            if is_narrow(<PyObject*> value):
+            if never_packs(<PyObject*> value):
                 self.put(key, value)
             else:
                 self.place(key, value)
             return 0
         cdef bint is_handler = tracker.rules().is_in_write_handler
         if is_handler:
-            if is_stored_as_is(value) and is_common(<PyObject*> key) and tracker.is_unobserved():
+            if is_stored_as_is(value) and is_latin1(<PyObject*> key) and tracker.is_unobserved():
                 if how == BY_SUBSCRIPT:
                     self.drop_expiry(key)
                 self.put(key, value)
@@ -515,13 +515,13 @@ cdef class Keyspace(GrowingDict):
         # Whether two equal decimals are one object differs between nodes, so it must not count.
         same = value if found == <PyObject*> value and not is_tagged_scalar(value) else _nothing
         if is_handler and how == BY_SUBSCRIPT and (
-            same is _nothing or is_fixed(found)
+            same is _nothing or is_scalar(found)
             or (type(same) is bool and tracker.stored.checker.replaces_booleans())
         ):
             self.drop_expiry(key)  # unless it is the same container, changed in place
         self.place(key, value)
         tracker.note_write(key, same)
-        if is_fixed(<PyObject*> value) or (same is _nothing and value is not tracker.stored.taken):
+        if is_scalar(<PyObject*> value) or (same is _nothing and value is not tracker.stored.taken):
             tracker.note_assignment(key)
         return 0
 
@@ -543,10 +543,10 @@ cdef class Keyspace(GrowingDict):
                 raise KeyError(key)
             return default
         self.tracker.check_change(key)
-        value = thawed(<object> found) if is_packed(found) else <object> found
+        value = unpack(<object> found) if is_packed(found) else <object> found
         expose(self, key, value)
         if self.tracker.in_write_handler():
-            value = self.handed(key, value)
+            value = self.for_program(key, value)
             self.tracker.stored.take(key, value)
             self.clear_deadline(key)
         PyDict_DelItem(self, key)
@@ -563,7 +563,7 @@ cdef class Keyspace(GrowingDict):
         self.cancel_growth()  # the entry's position may be reused
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):
-            item = item[0], thawed(item[1])
+            item = item[0], unpack(item[1])
         expose(self, item[0], item[1])
         if self.tracker.in_write_handler():
             self.clear_deadline(item[0])
@@ -578,7 +578,7 @@ cdef class Keyspace(GrowingDict):
         if found is NULL:
             self[key] = default
             return default
-        return self.fetched(key, found)
+        return self.hand_out(key, found)
 
     def update(self, *args, **kwargs):
         """As `dict.update`."""

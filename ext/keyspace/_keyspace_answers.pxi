@@ -11,7 +11,7 @@ cdef enum:
 cdef inline bint warn_of_inner_true(KeyTracker tracker, object handler, object answer) except -1:
     """Returns whether it has warned."""
     cdef Py_ssize_t values_left = ANSWER_VALUES_MAX
-    if answer is True or is_fixed(<PyObject*> answer):
+    if answer is True or is_scalar(<PyObject*> answer):
         return False
     if not has_true(<PyObject*> answer, &values_left):
         return False

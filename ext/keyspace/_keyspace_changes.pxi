@@ -40,21 +40,21 @@ cdef class ChangeDigest:
         self.is_on = False
         if not self.has_overflowed:
             for key in self.written:
-                total += mixed(checked(key), key_digest(key, data, deadlines))
+                total += mixed(safe_digest(key), key_digest(key, data, deadlines))
             for key, before in self.fetched.items():
-                now = checked(data.get_unpacked(key))
+                now = safe_digest(data.get_unpacked(key))
                 if now != <u64>before and key not in self.written:
-                    total += mixed(checked(key), key_digest(key, data, deadlines))
+                    total += mixed(safe_digest(key), key_digest(key, data, deadlines))
         total = mixed(total, mixed(self.has_overflowed, self.is_cleared))
         self.forget_keys()
-        return mixed(mixed(IS_COMMAND, checked(name)), total)
+        return mixed(mixed(IS_COMMAND, safe_digest(name)), total)
 
     cdef object end_read(self, Keyspace data, dict copies):
         """Stop, and return a key whose container or copy a read has changed, or `_nothing`."""
         changed = _nothing
         self.is_on = False
         for key, before in self.fetched.items():
-            if checked(copies.get(key, data.get_unpacked(key))) != <u64>before:
+            if safe_digest(copies.get(key, data.get_unpacked(key))) != <u64>before:
                 changed = key
         self.forget_keys()
         return changed
@@ -68,7 +68,7 @@ cdef class ChangeDigest:
             return None
         changed, others = list(self.written), []
         for key, before in self.fetched.items():
-            (others if checked(data.get_unpacked(key)) == <u64>before else changed).append(key)
+            (others if safe_digest(data.get_unpacked(key)) == <u64>before else changed).append(key)
         return changed, others
 
     def take(self, /):
@@ -90,7 +90,7 @@ cdef class ChangeDigest:
         if key in self.fetched or key in self.written:
             return 0
         if PyDict_Size(self.fetched) < sizes.digested_keys_max:
-            PyDict_SetItem(self.fetched, key, checked(container))
+            PyDict_SetItem(self.fetched, key, safe_digest(container))
         else:
             self.has_overflowed = True
         return 0
@@ -98,7 +98,7 @@ cdef class ChangeDigest:
     cdef int note_copy(self, object key, object copy) except -1:
         """Compare with this copy instead of the container, if that has been recorded."""
         if key in self.fetched:
-            self.fetched[key] = checked(copy)
+            self.fetched[key] = safe_digest(copy)
         return 0
 
     cdef void note_overflow(self) noexcept:

@@ -15,7 +15,7 @@ cdef class Deadlines(DeadlineTable):
 
     cdef inline u64 digest_of(self, object key) except? 0:
         deadline = self.lookup(<PyObject*> key) if self.arrays.count else None
-        return 2 if deadline is None else checked(deadline)
+        return 2 if deadline is None else safe_digest(deadline)
 
     def __contains__(self, key, /):
         self.tracker.guard.read(key)
@@ -44,7 +44,7 @@ cdef class Deadlines(DeadlineTable):
     def __setitem__(self, key, deadline, /):
         cdef KeyTracker tracker = self.tracker
         tracker.check_change(key)
-        if tracker.in_write_handler() and not (is_name(key) and nature(deadline) == PLAIN):
+        if tracker.in_write_handler() and not (is_top_key(key) and category(deadline) == SCALAR):
             tracker.stored.checker.settle(key, deadline)  # raises TypeError
         self.put(plain_name(key), deadline)
         if tracker.is_recording():

@@ -85,13 +85,13 @@ cdef enum:
 # Forms of the worker's types, for `know`; part of a digest too.
 cdef enum:
     NO_FORM = 0
-    FORM_RUN = 32  # a deque
+    FORM_DEQUE = 32  # a deque
     FORM_ITEMS = 33  # its members lie in order in `items`
     FORM_SCORES = 34  # `scores` maps members to floats, `entries` sorts them
     FORM_TREE = 35  # a dict of another kind; it may have `field_deadlines`
     FORM_BLOCKS = 36  # counts as a deque; `between` gives some elements
 
-RUN = FORM_RUN
+RUN = FORM_DEQUE
 ITEMS = FORM_ITEMS
 SCORES = FORM_SCORES
 TREE = FORM_TREE
@@ -126,7 +126,7 @@ cdef inline Py_ssize_t limit_at(int level) noexcept:
     return PY_SSIZE_T_MAX if level < 0 else LIMITS[level]
 
 
-cdef u64 stretch(const char* data, Py_ssize_t size, u64 tag, int level) noexcept:
+cdef u64 digest_span(const char* data, Py_ssize_t size, u64 tag, int level) noexcept:
     """Digest a run of bytes, skipping the middle of a long one."""
     cdef u64 state = mixed(tag, <u64>size)
     if size <= WHOLE_BYTES_MAX or level < 0:
@@ -135,21 +135,21 @@ cdef u64 stretch(const char* data, Py_ssize_t size, u64 tag, int level) noexcept
     return digest_bytes(data + size - END_BYTES, END_BYTES, state)
 
 
-cdef u64 number(object value) except? 0:
+cdef u64 digest_int(object value) except? 0:
     cdef int overflow = 0
     cdef long long small = PyLong_AsLongLongAndOverflow(value, &overflow)
     if not overflow:
         return mixed(IS_INT, <u64>small)
     data = int.to_bytes(value, (int.bit_length(value) + 8) // 8, "little", signed=True)
-    return stretch(PyBytes_AS_STRING(data), len(data), IS_LONG, 0)
+    return digest_span(PyBytes_AS_STRING(data), len(data), IS_LONG, 0)
 
 
-cdef u64 by_type(object value) noexcept:
+cdef u64 digest_type_name(object value) noexcept:
     cdef const char* name = (<PyTypeObject*>Py_TYPE(value)).tp_name
-    return stretch(name, strlen(name), IS_OTHER, 0)
+    return digest_span(name, strlen(name), IS_OTHER, 0)
 
 
-cdef u64 in_order(object items, Py_ssize_t size, int tag, int level) except? 0:
+cdef u64 digest_sequence(object items, Py_ssize_t size, int tag, int level) except? 0:
     """A list or tuple."""
     cdef u64 state = mixed(tag, <u64>size)
     cdef Py_ssize_t at, ends
@@ -157,14 +157,14 @@ cdef u64 in_order(object items, Py_ssize_t size, int tag, int level) except? 0:
         return state
     ends = size if size <= limit_at(level) else ENDS[level]
     for at in range(ends):
-        state = mixed(state, walk(held(items, at), level + 1))
+        state = mixed(state, digest_value(element_at(items, at), level + 1))
     if ends < size:
         for at in range(size - ends, size):
-            state = mixed(state, walk(held(items, at), level + 1))
+            state = mixed(state, digest_value(element_at(items, at), level + 1))
     return state
 
 
-cdef inline object held(object items, Py_ssize_t at):
+cdef inline object element_at(object items, Py_ssize_t at):
     """Return a strong reference to an element of a list or tuple, which may change meanwhile.
 
     Walking a deque or set allocates an iterator. Up to Python 3.11 that can trigger a garbage
@@ -194,20 +194,20 @@ cdef list ends_of(object items, Py_ssize_t count):
     return ends
 
 
-cdef u64 run(object items, int level) except? 0:
+cdef u64 digest_deque(object items, int level) except? 0:
     """A deque or long list: only its ends are quick to reach."""
     cdef Py_ssize_t size = len(items)
-    cdef u64 state = mixed(FORM_RUN, <u64>size)
+    cdef u64 state = mixed(FORM_DEQUE, <u64>size)
     if level >= LEVELS:
         return state
     if size > limit_at(level):
         items = ends_of(items, ENDS[level])
     for item in list_of(items):
-        state = mixed(state, walk(item, level + 1))
+        state = mixed(state, digest_value(item, level + 1))
     return state
 
 
-cdef u64 mapping(object items, int tag, int level) except? 0:
+cdef u64 digest_dict(object items, int tag, int level) except? 0:
     """A dict, whatever its order."""
     cdef Py_ssize_t size = PyDict_Size(items)
     cdef Py_ssize_t place = 0
@@ -217,11 +217,11 @@ cdef u64 mapping(object items, int tag, int level) except? 0:
     if level < LEVELS and size <= limit_at(level):
         while PyDict_Next(items, &place, &key, &value):
             name, item = <object>key, <object>value  # held, as in a list
-            total += mixed(walk(name, level + 1), walk(item, level + 1))
+            total += mixed(digest_value(name, level + 1), digest_value(item, level + 1))
     return mixed(mixed(tag, <u64>size), total)
 
 
-cdef u64 deadlines_on(DeadlineTable table, bint is_date, int level) except? 0:
+cdef u64 digest_deadlines(DeadlineTable table, bint is_date, int level) except? 0:
     """The deadlines on one clock, which count as a dict of fields and positive times."""
     cdef Py_ssize_t size = table.arrays.heaps[is_date].count, place
     cdef size_t number
@@ -230,36 +230,39 @@ cdef u64 deadlines_on(DeadlineTable table, bint is_date, int level) except? 0:
         for place in range(size):
             number = table.arrays.heaps[is_date].items[place]
             field = <object> table.arrays.entries[number].key
-            total += mixed(walk(field, level + 1), walk(abs(table.deadline_at(number)), level + 1))
+            total += mixed(
+                digest_value(field, level + 1),
+                digest_value(abs(table.deadline_at(number)), level + 1),
+            )
     return mixed(mixed(IS_DICT, <u64>size), total)
 
 
-cdef u64 unordered(object items, Py_ssize_t size, int level) except? 0:
+cdef u64 digest_set(object items, Py_ssize_t size, int level) except? 0:
     """A set, given as an iterator over it."""
     cdef u64 total = 0
     if level < LEVELS and size <= limit_at(level):
         for item in items:
-            total += mixed(walk(item, level + 1), KEY_A)
+            total += mixed(digest_value(item, level + 1), KEY_A)
     return mixed(mixed(IS_SET, <u64>size), total)
 
 
-cdef u64 scored(object value, int level) except? 0:
+cdef u64 digest_sorted_set(object value, int level) except? 0:
     """A sorted set; its scores are floats, whatever they were given as."""
     scores = value.scores
     cdef Py_ssize_t size = len(scores)
     cdef u64 total = 0
     if level < LEVELS and size <= limit_at(level):
         for member, score in scores.items():
-            total += mixed(walk(member, level + 1), digest_bits(score))
+            total += mixed(digest_value(member, level + 1), digest_bits(score))
     elif level < LEVELS:
         for score, member in (value.entries[0], value.entries[size - 1]):
-            total = mixed(total, mixed(walk(member, level + 1), digest_bits(score)))
+            total = mixed(total, mixed(digest_value(member, level + 1), digest_bits(score)))
     return mixed(mixed(FORM_SCORES, <u64>size), total)
 
 
-cdef u64 walk(object value, int level) except? 0:
+cdef u64 digest_value(object value, int level) except? 0:
     if PyUnicode_Check(value):
-        return stretch(
+        return digest_span(
             <const char*>PyUnicode_DATA(value),
             PyUnicode_GET_LENGTH(value) * PyUnicode_KIND(value),
             IS_TEXT * 8 + PyUnicode_KIND(value),
@@ -270,64 +273,64 @@ cdef u64 walk(object value, int level) except? 0:
     if value is True or value is False:
         return mixed(IS_BOOL, value is True)
     if PyLong_Check(value):
-        return number(value)
+        return digest_int(value)
     if PyFloat_Check(value):
         return mixed(IS_FLOAT, digest_bits(PyFloat_AS_DOUBLE(value)))
     if PyBytes_Check(value):
-        return stretch(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, level)
+        return digest_span(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, level)
     if type(value) is RawText:
         return raw_digest(<RawText> value, level)
     cdef int form = form_of(value)
     if form != NO_FORM:
-        return known(value, form, level)
+        return digest_registered(value, form, level)
     if PyDict_Check(value):
-        return mapping(value, IS_DICT, level)
+        return digest_dict(value, IS_DICT, level)
     if PyList_Check(value):
-        return in_order(value, PySequence_Fast_GET_SIZE(value), IS_LIST, level)
+        return digest_sequence(value, PySequence_Fast_GET_SIZE(value), IS_LIST, level)
     if PyTuple_Check(value):
-        return in_order(value, PySequence_Fast_GET_SIZE(value), IS_TUPLE, level)
+        return digest_sequence(value, PySequence_Fast_GET_SIZE(value), IS_TUPLE, level)
     if PySet_Check(value):
-        return unordered(_set_iter(value), PySet_GET_SIZE(value), level)
+        return digest_set(_set_iter(value), PySet_GET_SIZE(value), level)
     if PyFrozenSet_Check(value):
-        return unordered(_frozenset_iter(value), PySet_GET_SIZE(value), level)
+        return digest_set(_frozenset_iter(value), PySet_GET_SIZE(value), level)
     if is_tagged_scalar(value):
         tag, text = encode_scalar(value)
-        return mixed(mixed(IS_OTHER, tag), walk(text, level))
-    return by_type(value)
+        return mixed(mixed(IS_OTHER, tag), digest_value(text, level))
+    return digest_type_name(value)
 
 
-cdef u64 known(object value, int form, int level) except? 0:
+cdef u64 digest_registered(object value, int form, int level) except? 0:
     """A value of one of the worker's types."""
     cdef u64 state
-    if form == FORM_RUN or form == FORM_BLOCKS:
-        return run(value, level)
+    if form == FORM_DEQUE or form == FORM_BLOCKS:
+        return digest_deque(value, level)
     if form == FORM_SCORES:
-        return scored(value, level)
+        return digest_sorted_set(value, level)
     if form == FORM_TREE:
-        state = mapping(value, FORM_TREE, level)
+        state = digest_dict(value, FORM_TREE, level)
         deadlines = getattr(value, "field_deadlines", None)
         if deadlines is not None:
-            state = mixed(state, deadlines_on(deadlines, False, level))
-            state = mixed(state, deadlines_on(deadlines, True, level))
+            state = mixed(state, digest_deadlines(deadlines, False, level))
+            state = mixed(state, digest_deadlines(deadlines, True, level))
         return state
     items = value.items
     if not (PyList_Check(items) or PyTuple_Check(items)):
-        return by_type(value)
-    return in_order(items, PySequence_Fast_GET_SIZE(items), FORM_ITEMS, level)
+        return digest_type_name(value)
+    return digest_sequence(items, PySequence_Fast_GET_SIZE(items), FORM_ITEMS, level)
 
 
-cdef u64 checked(object value, int level=0) noexcept:
+cdef u64 safe_digest(object value, int level=0) noexcept:
     """The digest of anything; what cannot be walked counts by the name of its type."""
     try:
-        return walk(value, level)
+        return digest_value(value, level)
     except Exception:  # a partly initialized value of one of our types
-        return by_type(value)
+        return digest_type_name(value)
 
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def digest(value, /):
     """A 64-bit digest that is the same in every process. Never raises or changes the value."""
-    return checked(value)
+    return safe_digest(value)
 
 
 def mix(u64 a, u64 b, /):

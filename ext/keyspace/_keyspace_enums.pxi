@@ -12,12 +12,12 @@ cdef object scalar_of(object member):
 
 cdef bint is_enum(object value) except -1:
     """Whether it is a member of an enum that equals its value, and that value can be stored."""
-    if is_fixed(<PyObject*> value) or not (PyUnicode_Check(value) or PyLong_Check(value)):
+    if is_scalar(<PyObject*> value) or not (PyUnicode_Check(value) or PyLong_Check(value)):
         return False
     if not isinstance(value, Enum):
         return False
     scalar = scalar_of(value)
-    return scalar == value._value_ and nature(scalar) == PLAIN
+    return scalar == value._value_ and category(scalar) == SCALAR
 
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
@@ -60,22 +60,24 @@ cdef int replace_enum_keys(object entries, object names) except -1:
 cdef object without_enums(object value, StoredContainers stored):
     """Replace the members in a container, in place unless it is a tuple, and return it.
 
-    This visits what `stored.fits` has visited, or everything if `stored` is None. There must be no
-    cycle on that way.
+    This visits what `stored.can_store` has visited, or everything if `stored` is None. Those parts
+    must have no cycle.
     """
-    target = held = value if isinstance(value, deque) else inside(value)
+    target = held = value if isinstance(value, deque) else contents_of(value)
     if stored is None and isinstance(value, deque):  # whose middle is slow to reach
         held = list(value)
     chosen = None if stored is None else stored.chosen(held)
-    names = places(held) if chosen is None or len(held) <= sizes.saved_entries_max else chosen
+    names = (
+        subscripts_of(held) if chosen is None or len(held) <= sizes.saved_entries_max else chosen
+    )
     for name in names:
         item = held[name] if not PyDict_Check(held) else held.get(name)
-        if is_fixed(<PyObject*> item):
+        if is_scalar(<PyObject*> item):
             continue
         plain = item
         if is_enum(item):
             plain = scalar_of(item)
-        elif nature(item) == HOLDER and (chosen is None or name in chosen):
+        elif category(item) == CONTAINER and (chosen is None or name in chosen):
             plain = without_enums(item, stored)
         if plain is not item:
             if type(target) is tuple:

@@ -12,7 +12,7 @@ cdef object _deque_length = deque.__len__
 
 def is_slow_to_free(value, /):
     """Whether a stored value is worth freeing in steps."""
-    if is_fixed(<PyObject*> value) or nature(value) != HOLDER:
+    if is_scalar(<PyObject*> value) or category(value) != CONTAINER:
         return False
     return survey(value, sizes.freed_values_max, sizes.freed_values_max).values_left < 0
 
@@ -45,7 +45,7 @@ cdef Py_ssize_t take_apart(object value, list garbage) except -1:
     else:
         for _ in range(count):
             element = pop_last(value)
-            if not is_fixed(<PyObject*> element) and not is_packed(<PyObject*> element):
+            if not is_scalar(<PyObject*> element) and not is_packed(<PyObject*> element):
                 garbage.append(element)
     return count
 

@@ -27,24 +27,24 @@ cdef class FullCheck:
         self.digest = self.visit(data.get_unpacked(key), 0)
         if self.values > values_max:
             self.digest = 0
-        elif self.has_enums and nature(data.live(key)) == HOLDER:
+        elif self.has_enums and category(data.live(key)) == CONTAINER:
             replace_enums(data, key, None)
 
     cdef u64 visit(self, object value, int depth) except? 0:
-        if is_common(<PyObject*> value) and PyUnicode_GET_LENGTH(value) < BYTES_PER_VALUE:
-            return walk(value, WHOLE)
-        cdef int kind = nature(value)
-        if kind == HOLDER:
+        if is_latin1(<PyObject*> value) and PyUnicode_GET_LENGTH(value) < BYTES_PER_VALUE:
+            return digest_value(value, WHOLE)
+        cdef int kind = category(value)
+        if kind == CONTAINER:
             return self.visit_container(value, depth)
-        if kind == WRONG and is_enum(value):
+        if kind == UNSTORABLE and is_enum(value):
             self.has_enums = True
             value = scalar_of(value)
-        elif kind == WRONG and not is_tagged_scalar(value):
+        elif kind == UNSTORABLE and not is_tagged_scalar(value):
             self.has_unstorable = True
             value = rejoined(value) if type(value) is str else None
         if type(value) is str or type(value) is bytes or type(value) is RawText:
             self.values += len(value) // BYTES_PER_VALUE
-        return walk(value, WHOLE) if self.values <= self.values_max else 0
+        return digest_value(value, WHOLE) if self.values <= self.values_max else 0
 
     cdef u64 visit_container(self, object value, int depth) except? 0:
         cdef int form = form_of(value)
@@ -53,7 +53,7 @@ cdef class FullCheck:
             self.has_unstorable = True
             self.values += self.values_max + 1
             return 0
-        items = inside(value) if form == FORM_ITEMS or form == FORM_SCORES else value
+        items = contents_of(value) if form == FORM_ITEMS or form == FORM_SCORES else value
         self.values += len(items)
         if self.values > self.values_max:
             return 0
@@ -71,7 +71,7 @@ cdef class FullCheck:
         cdef PyObject* entry
         cdef u64 total = 0
         while self.values <= self.values_max and PyDict_Next(entries, &at, &key, &entry):
-            name, item = <object> key, <object> entry  # held, as in `mapping`
+            name, item = <object> key, <object> entry  # held, as in `digest_dict`
             if has_scores:
                 item = float(item) or 0.0  # as a snapshot has it, and with one kind of zero
             total += mixed(self.visit(name, depth + 1), self.visit(item, depth + 1))

@@ -91,9 +91,9 @@ cdef class WriteHandler:
             if stored.with_enums:
                 stored.store_enums(self.data)
             if touched:
-                changes = changed_keys(touched, stored, self.data, self.deadlines)
+                changes = digest_changes(touched, stored, self.data, self.deadlines)
                 self.outcome.word += changes
-            stored.words = stored.shared_ids = stored.lent_keys = stored.touched_keys = None
+            stored.words = stored.shared_ids = stored.used_keys = stored.touched_keys = None
             if (changes or has_written) and refusal is not None:
                 self.checker.note_kept_changes(refusal)
         return changes != 0 or has_written

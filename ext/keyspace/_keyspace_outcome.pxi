@@ -46,7 +46,7 @@ cdef class Outcome:
     def add(self, value, /):
         """Make a value part of the running command's outcome, if that command is checked."""
         if self.is_open:
-            self.word = mixed(self.word, walk(value, WHOLE))
+            self.word = mixed(self.word, digest_value(value, WHOLE))
 
     def add_words(self, list words not None, /):
         """Like `add`, for a command. Its words count by their bytes, so none has to be decoded."""
@@ -54,7 +54,10 @@ cdef class Outcome:
         cdef u64 part
         if self.is_open:
             for word in words:
-                part = walk(word, WHOLE) if is_ascii(word) else stored_digest(word, True, WHOLE)
+                part = (
+                    digest_value(word, WHOLE) if is_ascii(word)
+                    else stored_digest(word, True, WHOLE)
+                )
                 state = mixed(state, part)
             self.word = mixed(self.word, state)
 
@@ -62,13 +65,13 @@ cdef class Outcome:
         """Like `add`, for the changes to one part of a machine's state."""
         cdef u64 due
         if self.is_open:
-            due = mapping(deadlines, IS_DICT, WHOLE) if deadlines else 0
-            self.word += mixed(walk(title, 0), mapping(changes, IS_DICT, WHOLE) + due)
+            due = digest_dict(deadlines, IS_DICT, WHOLE) if deadlines else 0
+            self.word += mixed(digest_value(title, 0), digest_dict(changes, IS_DICT, WHOLE) + due)
 
     def add_failure(self, str name, u64 position, /):
         """Record that a built-in command has ended in an unexpected exception."""
         if self.is_on:
-            self.finish(name, RUNS_BUILT_IN, mixed(walk(name, 0), position))
+            self.finish(name, RUNS_BUILT_IN, mixed(digest_value(name, 0), position))
 
     def add_check(self, str name, u64 digest, /):
         """Record the digest of a whole value, which stands for the handlers that changed it."""
@@ -113,7 +116,7 @@ cdef class OutcomeHandler:
 
     def __init__(self, str name, int kind, run, Outcome outcome not None, /):
         self.name, self.kind, self.run, self.outcome = name, kind, run, outcome
-        self.start = mixed(IS_COMMAND, walk(name, 0))
+        self.start = mixed(IS_COMMAND, digest_value(name, 0))
 
     def call(self, node, words, /):
         """Run the handler."""
@@ -132,7 +135,7 @@ cdef class OutcomeHandler:
             outcome.finish(name or self.name, self.kind, mixed(outcome.word, has_failed))
 
 
-cdef u64 changed_keys(
+cdef u64 digest_changes(
     dict touched, StoredContainers stored, Keyspace data, Deadlines deadlines
 ) except? 0:
     """The digest of what a plain handler has changed; see `WriteNotes.touched_keys`."""
@@ -148,7 +151,7 @@ cdef u64 changed_keys(
         else:
             now = in_place_digest(<object> found, stored)
         if before is True or before is False or now != <u64> before:
-            total += mixed(checked(key), mixed(now, deadlines.digest_of(key)))
+            total += mixed(safe_digest(key), mixed(now, deadlines.digest_of(key)))
     return total
 
 
@@ -158,12 +161,12 @@ cdef u64 in_place_digest(object value, StoredContainers stored) except? 0:
     if kind is str or kind is bytes:
         return stored_digest(value, True, 0)
     if is_packed(<PyObject*> value):
-        value = thawed(value)
-    return checked(value) + named_entries(value, stored, 0, LEVELS)
+        value = unpack(value)
+    return safe_digest(value) + named_entries(value, stored, 0, LEVELS)
 
 
 cdef u64 named_entries(object value, StoredContainers stored, int level, int levels_left) except? 0:
-    """The digest of the entries that the command's words name, in dicts too large for `walk`.
+    """The digest of the entries that the command's words name, in dicts too large to digest.
 
     `PRICE tea 100` most likely changes `data["prices"]["tea"]`, so that entry counts.
     """
@@ -178,14 +181,15 @@ cdef u64 named_entries(object value, StoredContainers stored, int level, int lev
         for name in stored.named(value):
             item = value[name]
             total += mixed(
-                checked(name), checked(item) + named_entries(item, stored, 0, levels_left - 1)
+                safe_digest(name),
+                safe_digest(item) + named_entries(item, stored, 0, levels_left - 1),
             )
         return total
     while PyDict_Next(value, &at, &key, &entry):
         if not PyDict_Check(<object> entry):
             continue
-        name, item = <object> key, <object> entry  # held, as in `mapping`
+        name, item = <object> key, <object> entry  # held, as in `digest_dict`
         inner = named_entries(item, stored, level + 1, levels_left - 1)
         if inner:
-            total += mixed(checked(name), inner)
+            total += mixed(safe_digest(name), inner)
     return total

@@ -32,7 +32,7 @@ def pack_as(kind, int code, /):
         _kinds[code] = kind
     if _forms.get(kind) != FORM_TREE:
         _forms_by_code[<unsigned char> code] = IS_DICT if kind is dict else _forms.get(kind, 0)
-    if kind is dict or _forms.get(kind) in (FORM_RUN, FORM_ITEMS):
+    if kind is dict or _forms.get(kind) in (FORM_DEQUE, FORM_ITEMS):
         _entry.load_packed(code, kind is dict)
 
 
@@ -47,30 +47,30 @@ def know_long(kind, /):
 def packed_list(list items not None, /):
     """Pack a block of a long list. Returns the list itself if it would not round-trip."""
     cdef Py_ssize_t cost = sizes.packed_cost_max
-    return _pack(0, items) if all_last(<PyObject*> items, NESTED_PACKED_MAX, &cost) else items
+    return _pack(0, items) if can_pack_all(<PyObject*> items, NESTED_PACKED_MAX, &cost) else items
 
 
 cdef inline bint is_packed(PyObject* value) noexcept:
     return kind_of(value) == _packed_kind
 
 
-cdef inline bint is_narrow(PyObject* value) noexcept:
+cdef inline bint never_packs(PyObject* value) noexcept:
     """Whether a value is never packed, being neither a collection nor a wide string."""
     if kind_of(value) == &PyUnicode_Type:
         return PyUnicode_KIND(<object> value) == 1
-    return is_fixed(value) and not is_raw(value)
+    return is_scalar(value) and not is_raw(value)
 
 
-cdef object thawed(object packed, bint keeps_raw=False):
+cdef object unpack(object packed, bint keeps_raw=False):
     """Unpack a value into a new object. With `keeps_raw`, a hash or list may get raw texts."""
-    cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (IS_DICT, FORM_RUN)
+    cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (IS_DICT, FORM_DEQUE)
     kept = packed  # the data may drop it: Python 3.10 and 3.11 collect garbage while it is read
     code, plain = _unpack(kept, 1 if keeps_raw and is_raw_form else NO_DEPTH)
     kind = _kinds.get(code)
     if kind is None:
         return plain
     form = _forms[kind]
-    if form == FORM_RUN:
+    if form == FORM_DEQUE:
         return kind(plain)
     if form == FORM_TREE:  # a hash whose fields expire
         return kind.of_flat(plain)
@@ -94,7 +94,7 @@ cdef object packed_plain(int code, object plain):
         return None
     if kind is None and code != _codes[dict] and code != _codes[list]:
         return None
-    if not all_last(<PyObject*> plain, 0, &cost):
+    if not can_pack_all(<PyObject*> plain, 0, &cost):
         return None
     if kind is not None and _forms[kind] == FORM_SCORES:
         if len(plain) % 2:
@@ -119,13 +119,13 @@ cdef object packed_text(object text):
             nbytes += (narrow[at] >= 0x80) + (narrow[at] >= 0x800 and (narrow[at] >> 11) != 0x1B)
         if nbytes >= 2 * size + WIDE_HEAD_BYTES:
             return text
-    return _pack(_codes[str], text) if is_text(text) else text
+    return _pack(_codes[str], text) if round_trips(text) else text
 
 
 cdef bint is_packed_in_python(object value) except -1:
     """Whether `packed_alone` runs Python code after it has begun to copy the contents."""
     cdef int form = form_of(value)
-    return form == FORM_TREE or (form == FORM_RUN and len(value) >= sizes.idle_long_list_min)
+    return form == FORM_TREE or (form == FORM_DEQUE and len(value) >= sizes.idle_long_list_min)
 
 
 cdef object packed_alone(object value):
@@ -137,19 +137,19 @@ cdef object packed_alone(object value):
         return None
     form = _forms.get(kind)
     if form is None:
-        return _pack(code, value) if all_last(<PyObject*> value, 0, &cost) else None
+        return _pack(code, value) if can_pack_all(<PyObject*> value, 0, &cost) else None
     if len(value) <= sizes.packed_cost_max // ELEMENT_COST:
         plain = plain_of(value, form)
-        if plain is not None and all_last(<PyObject*> plain, NESTED_PACKED_MAX, &cost):
+        if plain is not None and can_pack_all(<PyObject*> plain, NESTED_PACKED_MAX, &cost):
             return _pack(code, plain)
-    if form == FORM_RUN and sizes.idle_long_list_min <= len(value) <= sizes.long_list_min:
+    if form == FORM_DEQUE and sizes.idle_long_list_min <= len(value) <= sizes.long_list_min:
         return _long_kind(value)
     return None
 
 
 cdef list plain_of(object value, int form):
     """The snapshot form of one of our types, or None if a part of it is referenced elsewhere."""
-    if form == FORM_RUN:
+    if form == FORM_DEQUE:
         return list_of(value)
     if form == FORM_TREE:
         return value.flat()
@@ -165,13 +165,13 @@ cdef list plain_of(object value, int form):
     return entries.flat(0, len(scores))
 
 
-cdef bint is_lasting(PyObject* value, int depth, Py_ssize_t* cost) except -1:
+cdef bint can_pack(PyObject* value, int depth, Py_ssize_t* cost) except -1:
     """Whether a value and its contents survive packing, within the `cost` budget."""
     cdef PyTypeObject* kind = kind_of(value)
     cost[0] -= ELEMENT_COST
     if kind == &PyUnicode_Type:
         cost[0] -= PyUnicode_GET_LENGTH(<object> value)
-        return cost[0] >= 0 and (PyUnicode_KIND(<object> value) == 1 or is_text(<object> value))
+        return cost[0] >= 0 and (PyUnicode_KIND(<object> value) == 1 or round_trips(<object> value))
     if kind == &PyBytes_Type:
         cost[0] -= PyBytes_GET_SIZE(<object> value)
         return cost[0] >= 0
@@ -179,11 +179,13 @@ cdef bint is_lasting(PyObject* value, int depth, Py_ssize_t* cost) except -1:
         cost[0] -= (<RawText> value).size
         return cost[0] >= 0
     if kind == &PyDict_Type or kind == &PyList_Type:
-        return depth < NESTED_PACKED_MAX and refs_of(value) == 1 and all_last(value, depth, cost)
-    return cost[0] >= 0 and nature(<object> value) == PLAIN
+        return (
+            depth < NESTED_PACKED_MAX and refs_of(value) == 1 and can_pack_all(value, depth, cost)
+        )
+    return cost[0] >= 0 and category(<object> value) == SCALAR
 
 
-cdef bint all_last(PyObject* held, int depth, Py_ssize_t* cost) except -1:
+cdef bint can_pack_all(PyObject* held, int depth, Py_ssize_t* cost) except -1:
     """Whether all contents of a dict or list survive packing."""
     cdef PyObject* key
     cdef PyObject* item
@@ -194,11 +196,11 @@ cdef bint all_last(PyObject* held, int depth, Py_ssize_t* cost) except -1:
             kind = kind_of(key)
             if kind != &PyUnicode_Type and kind != &PyLong_Type and kind != &PyBytes_Type:
                 return False
-            if not (is_lasting(key, 0, cost) and is_lasting(item, depth + 1, cost)):
+            if not (can_pack(key, 0, cost) and can_pack(item, depth + 1, cost)):
                 return False
         return True
     for at in range(PySequence_Fast_GET_SIZE(<object> held)):
-        if not is_lasting(<PyObject*> PySequence_Fast_GET_ITEM(<object> held, at), depth + 1, cost):
+        if not can_pack(<PyObject*> PySequence_Fast_GET_ITEM(<object> held, at), depth + 1, cost):
             return False
     return True
 
@@ -251,12 +253,12 @@ class LiveItems(ItemsView):
     def __iter__(self):
         cdef Keyspace data = self._mapping
         for key in data:
-            yield key, data.walked(key)
+            yield key, data.for_loop(key)
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
         for key in reversed(data):
-            yield key, data.walked(key)
+            yield key, data.for_loop(key)
 
 
 class LiveValues(ValuesView):
@@ -267,9 +269,9 @@ class LiveValues(ValuesView):
     def __iter__(self):
         cdef Keyspace data = self._mapping
         for key in data:
-            yield data.walked(key)
+            yield data.for_loop(key)
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
         for key in reversed(data):
-            yield data.walked(key)
+            yield data.for_loop(key)

@@ -31,7 +31,7 @@ cdef inline bint is_raw(PyObject* value) noexcept:
 cdef inline int expose(Keyspace data, object key, object value) except -1:
     """Prepare the value at `key` for a program."""
     global _has_exposed
-    if not data.keeps_raw or is_fixed(<PyObject*> value):
+    if not data.keeps_raw or is_scalar(<PyObject*> value):
         return 0
     _has_exposed = True
     if not _raw_count[0] or key in data.exposed:
@@ -68,7 +68,7 @@ cdef Py_ssize_t decode_container(object value) except -1:
     cdef Py_ssize_t count = 0
     if PyDict_Check(value):
         return decode_fields(value)
-    if type(value) is list or form == FORM_RUN or form == FORM_BLOCKS:
+    if type(value) is list or form == FORM_DEQUE or form == FORM_BLOCKS:
         count = decode_elements(value)
     if form == FORM_BLOCKS:
         count += decode_elements(value.middle.front)
@@ -140,18 +140,18 @@ def raw_string(stored, /):
 cdef u64 raw_digest(RawText text, int level) except? 0:
     """The digest of a raw text's str."""
     if level < 0:
-        return walk(str(text), level)
+        return digest_value(str(text), level)
     if not text.digest:
         text.measure()
         if text.length * text.width <= WHOLE_BYTES_MAX:
-            text.digest = walk(str(text), level)
+            text.digest = digest_value(str(text), level)
         else:
             text.digest = digest_of_ends(text)
     return text.digest
 
 
 cdef u64 digest_of_ends(RawText text) except? 0:
-    """Like `stretch`, but it decodes little more than the characters that count."""
+    """Like `digest_span`, but it decodes little more than the characters that count."""
     cdef Py_ssize_t count = END_BYTES // text.width
     cdef Py_ssize_t size = count
     cdef str head = "", tail = ""

@@ -63,7 +63,7 @@ cdef class MachineCopies:
             copy = self.copier(value)
             if has_plain_lists and isinstance(copy, deque):
                 copy = list(copy)
-            self.by_key[key] = copy, checked(copy)
+            self.by_key[key] = copy, safe_digest(copy)
         return self.by_key[key][0]
 
     cdef inline int end(self) except -1:
@@ -71,7 +71,7 @@ cdef class MachineCopies:
         if self.by_key:
             copies, self.by_key = self.by_key, {}
             for key, (copy, before) in copies.items():
-                if checked(copy) != <u64>before:
+                if safe_digest(copy) != <u64>before:
                     refuse_machine(key)
         return 0
 

@@ -116,14 +116,14 @@ cdef inline int survey_item(
 cdef int survey_other(object value, bint has_others, int depth, Survey* found) except -1:
     if is_tagged_scalar(value):
         return 0
-    cdef int kind = nature(value)
-    if kind == HOLDER:
-        if has_others or has_lifetimes(value):
-            found.has_shared |= type(value) is not tuple or has_holder(value)
+    cdef int kind = category(value)
+    if kind == CONTAINER:
+        if has_others or has_field_ttls(value):
+            found.has_shared |= type(value) is not tuple or has_container(value)
         survey_container(value, depth + 1, found)
-    elif kind == WRONG and is_enum(value):
+    elif kind == UNSTORABLE and is_enum(value):
         found.has_enums = True
-    elif kind == WRONG:
+    elif kind == UNSTORABLE:
         found.has_unstorable = True
     return 0
 
@@ -157,13 +157,13 @@ cdef int separate_parts(
     if stored is None and isinstance(container, deque):  # whose middle is slow to reach
         parts = list(container)
         references += 1
-    for place in places(parts) if stored is None else stored.chosen(parts):
+    for place in subscripts_of(parts) if stored is None else stored.chosen(parts):
         part = parts[place]
-        if is_fixed(<PyObject*> part) or type(part) is bool or is_tagged_scalar(part):
+        if is_scalar(<PyObject*> part) or type(part) is bool or is_tagged_scalar(part):
             continue
         if (
             is_held_elsewhere(<PyObject*> part, references, ignored_ids)
-            or isinstance(part, tuple) or has_lifetimes(part)
+            or isinstance(part, tuple) or has_field_ttls(part)
         ):
             container[place] = copy_shared(data, part, copier)
         else:
@@ -173,7 +173,7 @@ cdef int separate_parts(
 
 cdef object copy_shared(Keyspace data, object part, object copier):
     """Copy a part that has another reference, and warn if that is in the data too."""
-    if type(part) is not tuple or has_holder(part):
+    if type(part) is not tuple or has_container(part):
         data.tracker.stored.warn_if_stored_twice(data)
     return copied(part, copier)
 
@@ -184,7 +184,7 @@ cdef bint meets_part_again(object value, set met_ids, int depth, Py_ssize_t* val
     Reference counts cannot tell a second stored place from a constant of the program, which is
     harmless. This only leads to a warning, so it may give up when `values_left` is used up.
     """
-    if is_fixed(<PyObject*> value) or nature(value) != HOLDER or depth >= NESTED_MAX:
+    if is_scalar(<PyObject*> value) or category(value) != CONTAINER or depth >= NESTED_MAX:
         return False
     if type(value) is not tuple:
         if <size_t> <void*> value in met_ids:
@@ -204,7 +204,7 @@ cdef bint meets_part_again(object value, set met_ids, int depth, Py_ssize_t* val
 def separate_shared(Keyspace data not None, key, copier, /):
     """Copy the shared parts of a value that has no cycle. Returns whether there were any."""
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
-    if found == NULL or nature(<object> found) != HOLDER:  # a packed value shares nothing
+    if found == NULL or category(<object> found) != CONTAINER:  # a packed value shares nothing
         return False
 
     # A handler's own check misses a shared container that it has moved to another database.

@@ -18,14 +18,14 @@ include "collector.pxi"
 include "reference_counts.pxi"
 
 cdef enum:  # what a value is
-    WRONG  # cannot be stored
-    PLAIN  # storable and immutable
-    HOLDER  # a container, storable if its contents are
+    UNSTORABLE  # cannot be stored
+    SCALAR  # storable and immutable
+    CONTAINER  # a container, storable if its contents are
 
 cdef object _dict_reversed = dict.__reversed__
 
 
-cdef bint is_text(object text) except -1:
+cdef bint round_trips(object text) except -1:
     """Whether a str survives encoding; see `escaped_round_trips`."""
     cdef Py_ssize_t at
     cdef int kind = PyUnicode_KIND(text)
@@ -39,25 +39,27 @@ cdef bint is_text(object text) except -1:
     return not found or escaped_round_trips(text)
 
 
-cdef int nature(object value) except -1:
+cdef int category(object value) except -1:
     """Classify a value by its exact type."""
     cdef PyTypeObject* kind = Py_TYPE(value)
     cdef int overflow = 0
     if kind == &PyUnicode_Type:
-        return PLAIN if is_text(value) else WRONG
+        return SCALAR if round_trips(value) else UNSTORABLE
     if kind == &PyDict_Type or kind == &PyList_Type or kind == &PyTuple_Type:
-        return HOLDER
+        return CONTAINER
     if kind == &PyFloat_Type or kind == &PyBytes_Type or value is None:
-        return PLAIN
+        return SCALAR
     if kind == &PyLong_Type:
         PyLong_AsLongLongAndOverflow(value, &overflow)
-        return PLAIN if overflow == 0 or (overflow > 0 and value.bit_length() <= 64) else WRONG
+        return (
+            SCALAR if overflow == 0 or (overflow > 0 and value.bit_length() <= 64) else UNSTORABLE
+        )
     if value is True or value is False or type(value) is RawText:
-        return PLAIN
+        return SCALAR
     form = _forms.get(type(value))
     if form is None or (form == FORM_ITEMS and type(value.items) is not list):  # or a reply
-        return WRONG
-    return HOLDER
+        return UNSTORABLE
+    return CONTAINER
 
 
 cdef bint is_key(object key, int depth=0) except -1:
@@ -67,15 +69,15 @@ cdef bint is_key(object key, int depth=0) except -1:
             if depth >= NESTED_MAX or not is_key(part, depth + 1):
                 return False
         return True
-    return nature(key) == PLAIN and not (PyFloat_Check(key) and key != key)
+    return category(key) == SCALAR and not (PyFloat_Check(key) and key != key)
 
 
-cdef bint is_name(object key) except -1:
+cdef bint is_top_key(object key) except -1:
     """Whether a top-level key survives a snapshot. A str subclass comes back as a plain str."""
     if PyUnicode_Check(key):
-        return is_text(key)
+        return round_trips(key)
     if PyLong_Check(key):
-        return nature(int(key)) == PLAIN
+        return category(int(key)) == SCALAR
     return key is None or PyBytes_Check(key) or (PyFloat_Check(key) and key == key)
 
 
@@ -96,23 +98,23 @@ cdef inline bint is_short_list(object value) except -1:
 
 cdef list list_of(object items):
     """Like `list(items)`, but quicker for one of our deques."""
-    return list(_deque_iter(items) if form_of(items) == FORM_RUN else items)
+    return list(_deque_iter(items) if form_of(items) == FORM_DEQUE else items)
 
 
-cdef object inside(object value):
+cdef object contents_of(object value):
     """What a container holds, as a dict, list or tuple."""
     cdef PyTypeObject* kind = Py_TYPE(value)
     if kind == &PyDict_Type or kind == &PyList_Type or kind == &PyTuple_Type:
         return value
     form = _forms[type(value)]
-    if form == FORM_RUN:
+    if form == FORM_DEQUE:
         return list_of(value)
     if form == FORM_SCORES:
         return value.scores
     return value.items if form == FORM_ITEMS else value
 
 
-cdef inline bint is_fixed(PyObject* value) noexcept:
+cdef inline bint is_scalar(PyObject* value) noexcept:
     """Whether a value is an immutable scalar. A bool does not count; old digests depend on that."""
     cdef PyTypeObject* kind = kind_of(value)
     return (
@@ -121,7 +123,7 @@ cdef inline bint is_fixed(PyObject* value) noexcept:
     )
 
 
-cdef inline bint is_common(PyObject* value) noexcept:
+cdef inline bint is_latin1(PyObject* value) noexcept:
     """Whether a value is a narrow str: the common case, and always valid as key or value."""
     return kind_of(value) == &PyUnicode_Type and PyUnicode_KIND(<object> value) == 1
 
@@ -132,23 +134,23 @@ cdef bint is_number(str word) except -1:
     return 0 < size < 20 and u"0" <= word[0] <= u"9" and word.isdecimal()
 
 
-cdef bint has_holder(object held) except -1:
+cdef bint has_container(object held) except -1:
     """Whether a dict, list or tuple holds anything but plain values."""
     cdef PyObject* key
     cdef PyObject* item
     cdef Py_ssize_t at = 0
     if PyDict_Check(held):
         while PyDict_Next(held, &at, &key, &item):
-            if not is_fixed(item):
+            if not is_scalar(item):
                 return True
         return False
     for at in range(PySequence_Fast_GET_SIZE(held)):
-        if not is_fixed(<PyObject*> PySequence_Fast_GET_ITEM(held, at)):
+        if not is_scalar(<PyObject*> PySequence_Fast_GET_ITEM(held, at)):
             return True
     return False
 
 
-cdef object places(object held):
+cdef object subscripts_of(object held):
     """The keys or indexes of a dict, list or tuple."""
     return list(held) if PyDict_Check(held) else range(len(held))
 
@@ -164,10 +166,10 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
     cdef Py_ssize_t at = 0
     if type(value) is RawText:
         return str(value)
-    if is_fixed(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
+    if is_scalar(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
         return value
     if left[0] < PY_SSIZE_T_MAX:
-        left[0] -= len(value) if nature(value) == HOLDER else 1
+        left[0] -= len(value) if category(value) == CONTAINER else 1
         if left[0] < 0:
             return value
     Py_EnterRecursiveCall(b" while a value is copied")
@@ -175,7 +177,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         if kind == &PyDict_Type:
             copy = PyDict_Copy(value)
             while PyDict_Next(copy, &at, &key, &item):
-                if is_raw(item) or not is_fixed(item):
+                if is_raw(item) or not is_scalar(item):
                     PyDict_SetItem(copy, <object> key, copy_of(<object> item, left, other))
             return copy
         if kind != &PyList_Type and kind != &PyTuple_Type:
@@ -183,7 +185,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         copy = list(value)
         for at in range(len(copy)):
             item = <PyObject*> PyList_GET_ITEM(copy, at)
-            if is_raw(item) or not is_fixed(item):
+            if is_raw(item) or not is_scalar(item):
                 copy[at] = copy_of(<object> item, left, other)
         return copy if kind == &PyList_Type else tuple(copy)
     finally:

@@ -90,7 +90,7 @@ cdef StringView view_of(Keyspace data, object key):
         if (
             PyUnicode_GET_LENGTH(value) >= sizes.patched_string_bytes_min
             and not PyUnicode_IS_ASCII(value)
-            and data.warm_max >= 0 and type(key) is str and is_text(value)
+            and data.warm_max >= 0 and type(key) is str and round_trips(value)
         ):
             value = _pack(_codes[str], value)  # encode it once, instead of for every command
             data.put(key, value)
@@ -106,11 +106,11 @@ cdef bint pack_unshared(Keyspace data, object key) except -1:
         return False
     if header_size(found) and refs_of(found) == 1:
         return (<packed_value*> found).size >= sizes.patched_string_bytes_min
-    value = thawed(<object> found) if header_size(found) else <object> found
+    value = unpack(<object> found) if header_size(found) else <object> found
     is_string = type(value) is str or type(value) is bytes
     if not is_string or len(value) < sizes.patched_string_bytes_min:
         return False
-    if type(value) is str and not is_text(value):
+    if type(value) is str and not round_trips(value):
         return False
     data.put(key, _pack(_codes[str], value))
     return True
@@ -174,6 +174,8 @@ cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
         try:
             view = StringView(value)
         except UnicodeEncodeError:  # a lone surrogate; such a str is never packed
-            return checked(value, level)
-        return stretch(view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1, level)
-    return checked(thawed(value) if is_packed(<PyObject*> value) else value, level)
+            return safe_digest(value, level)
+        return digest_span(
+            view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1, level
+        )
+    return safe_digest(unpack(value) if is_packed(<PyObject*> value) else value, level)

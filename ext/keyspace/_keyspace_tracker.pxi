@@ -90,7 +90,7 @@ cdef class KeyTracker:
     # The store sets these.
     cdef public bint is_behind  # more keys have expired than the last entry removed
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
-    cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.handed`
+    cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.for_program`
     cdef public object on_inner_true  # gets the name of a handler whose answer holds a True
 
     def __cinit__(self):

@@ -507,7 +507,7 @@ cdef PackedView blank_view(int code):
         view.layout = TEXT_AND_SCORE
     elif form == FORM_ITEMS:
         view = PackedSet.__new__(PackedSet)
-    elif form == FORM_RUN:
+    elif form == FORM_DEQUE:
         view = PackedList.__new__(PackedList)
     else:
         return None
@@ -564,12 +564,13 @@ cdef PackedView open_view(
     for at in range(2, count):
         word = <PyObject*> PySequence_Fast_GET_ITEM(words, at)
         if kind_of(word) == &PyUnicode_Type:
-            if not (is_common(word) or is_text(<object> word)):  # its bytes stand for another str
+            # A view compares bytes, so it cannot take a str whose bytes decode to another one.
+            if not (is_latin1(word) or round_trips(<object> word)):
                 return None
             cost += ELEMENT_COST + PyUnicode_GET_LENGTH(<object> word)
         elif is_raw(word):
             cost += ELEMENT_COST + (<RawText> word).size
-        elif is_write or not is_fixed(word):  # a read may look for a number, and will not find it
+        elif is_write or not is_scalar(word):  # a read may look for a number, and will not find it
             return None
     if is_write and cost > sizes.packed_cost_max:
         return None

@@ -9,14 +9,14 @@
 
 cdef enum:
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
-    PLACES_MAX = 1 << 17  # visits to shared containers; nested ones multiply when they are copied
+    REVISITS_MAX = 1 << 17  # visits to shared containers; nested ones multiply when they are copied
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
 
 
 cdef object _created = object()  # in `placed`: the container is new, and so is its key
 
 
-cdef inline bint has_lifetimes(object value) except -1:
+cdef inline bint has_field_ttls(object value) except -1:
     """Whether it is a hash whose fields expire. They do so only while it stays at its key."""
     return type(value) is not dict and PyDict_Check(value) and hasattr(value, "field_deadlines")
 
@@ -24,7 +24,7 @@ cdef inline bint has_lifetimes(object value) except -1:
 cdef inline bint is_large_deque(object value) except -1:
     """Whether it is one of our lists, and too long to be copied for each command."""
     cdef int form = form_of(value)
-    return (form == FORM_RUN or form == FORM_BLOCKS) and len(value) > sizes.saved_entries_max
+    return (form == FORM_DEQUE or form == FORM_BLOCKS) and len(value) > sizes.saved_entries_max
 
 
 cdef bint has_tagged_scores(object value) except -1:
@@ -46,7 +46,9 @@ cdef inline list appended(list keys, object key):
 
 cdef inline bint is_stored_as_is(object value) except -1:
     """Whether a value is valid, immutable and never packed."""
-    return is_common(<PyObject*> value) or (is_narrow(<PyObject*> value) and nature(value) == PLAIN)
+    return is_latin1(<PyObject*> value) or (
+        never_packs(<PyObject*> value) and category(value) == SCALAR
+    )
 
 
 @cython.final
@@ -62,21 +64,21 @@ cdef class StoredContainers:
     """
 
     cdef dict placed  # key -> whether its container is new, and needs a full check
-    cdef dict fetched  # key -> the old contents of its container; see `kept`
+    cdef dict fetched  # key -> the old contents of its container; see `back_up`
     cdef dict lengths  # key -> the old length of that container
     cdef object taken  # the last container that was popped
     cdef readonly object words
     cdef object checker
     cdef object handler  # its name
-    cdef Py_ssize_t places  # visits that count against PLACES_MAX
+    cdef Py_ssize_t revisits  # visits that count against REVISITS_MAX
     cdef set shared_ids  # of the shared containers visited so far, or None
     cdef bint is_shared  # a container appears to be shared
-    cdef bint is_partial  # a container is too large for `fits` or a digest to see all of it
+    cdef bint is_partial  # a container is too large for `can_store` or a digest to see all of it
     cdef bint takes_enums  # without a checker to ask
-    cdef bint has_enums  # `fits` has accepted a member of an enum
+    cdef bint has_enums  # `can_store` has accepted a member of an enum
     cdef dict with_enums  # key -> whether all of its container was visited
     cdef dict unsurveyed  # has the keys whose containers were visited only in part, or not at all
-    cdef list lent_keys  # all that the handler has used, until they are searched for a warning
+    cdef list used_keys  # all that the handler has used, until they are searched for a warning
     cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
 
     # What `_commands.state.undo` asks about. They are set only while a handler's run is checked.
@@ -102,32 +104,32 @@ cdef class StoredContainers:
     cdef object put(self, Keyspace data, object key, object value):
         """Return what to store for an assignment of `value`, or raise TypeError."""
         cdef PyObject* old
-        cdef int kind = PLAIN if is_common(<PyObject*> value) else nature(value)
-        if kind == PLAIN and (is_common(<PyObject*> key) or is_name(key)):
+        cdef int kind = SCALAR if is_latin1(<PyObject*> value) else category(value)
+        if kind == SCALAR and (is_latin1(<PyObject*> key) or is_top_key(key)):
             return value
-        if kind == HOLDER and is_name(key):
+        if kind == CONTAINER and is_top_key(key):
             old = PyDict_GetItemWithError(data, key)
             if old == <PyObject*> value:
                 self.fetch(key, value)
                 return value
-            if has_lifetimes(value):
-                value = self.without_lifetimes(value)
+            if has_field_ttls(value):
+                value = self.without_field_ttls(value)
             is_new = value is not self.taken
             if self.surveys:  # older levels go on counting from the last value
-                self.reset_places()
-            if not is_new or self.fits(value, 0, True):
+                self.reset_revisits()
+            if not is_new or self.can_store(value, 0, True):
                 is_created = is_new and old is NULL and key not in self.fetched
                 self.placed[key] = _created if is_created else is_new
                 if self.faulty and is_new:
                     self.faulty.discard(key)
                 return value
-        if kind == WRONG and is_name(key) and self.allows_scalar(value):
+        if kind == UNSTORABLE and is_top_key(key) and self.allows_scalar(value):
             return value
-        if kind == WRONG and is_name(key) and is_enum(value) and self.accept_enum():
+        if kind == UNSTORABLE and is_top_key(key) and is_enum(value) and self.accept_enum():
             return scalar_of(value)
         return self.checker.settle(key, value)
 
-    cdef object without_lifetimes(self, object fields):
+    cdef object without_field_ttls(self, object fields):
         """A hash for another key. One that the handler has popped stays the object it holds."""
         if self.tracks_holds and fields is self.taken:
             fields.persist(fields)
@@ -142,11 +144,11 @@ cdef class StoredContainers:
         self.has_enums = self.takes_enums if self.checker is None else self.checker.takes_enums()
         return self.has_enums
 
-    cdef inline int nature_of(self, object value) except -1:
-        cdef int kind = nature(value)
-        if kind == WRONG and self.allows_scalar(value):
-            return PLAIN
-        return PLAIN if kind == WRONG and is_enum(value) and self.accept_enum() else kind
+    cdef inline int category_of(self, object value) except -1:
+        cdef int kind = category(value)
+        if kind == UNSTORABLE and self.allows_scalar(value):
+            return SCALAR
+        return SCALAR if kind == UNSTORABLE and is_enum(value) and self.accept_enum() else kind
 
     cdef inline bint allows_key(self, object key) except -1:
         if self.takes_scalars:
@@ -161,11 +163,11 @@ cdef class StoredContainers:
 
     cdef int fetch(self, object key, object value) except -1:
         """Back up the contents of a mutable value that is being handed out."""
-        if is_fixed(<PyObject*> value) or key in self.fetched or key in self.placed:
+        if is_scalar(<PyObject*> value) or key in self.fetched or key in self.placed:
             return 0
-        if nature(value) == HOLDER:  # older releases may have stored other values
+        if category(value) == CONTAINER:  # older releases may have stored other values
             self.is_faulty(key, value)  # if it has been mended, a new mistake is reported again
-            self.fetched[key] = None if is_large_deque(value) else self.kept(inside(value))
+            self.fetched[key] = None if is_large_deque(value) else self.back_up(contents_of(value))
             if Py_TYPE(value) == &PyDict_Type or Py_TYPE(value) == &PyList_Type:
                 self.lengths[key] = len(value)
         return 0
@@ -191,7 +193,7 @@ cdef class StoredContainers:
         cdef Py_ssize_t length_max = max(sizes.visited_entries_max, size + 1 + size // 8)
         return len(<object> found) > length_max and self.checker.checks_growth()
 
-    cdef object kept(self, object held):
+    cdef object back_up(self, object held):
         """A backup copy of a container. For a large dict it is partial, and wrapped in a tuple."""
         cdef Py_ssize_t left = sizes.saved_entries_max
         cdef bint is_small = len(held) <= sizes.saved_entries_max
@@ -201,7 +203,7 @@ cdef class StoredContainers:
             copy = list(held)
         else:
             return None
-        if not is_small or has_holder(held):
+        if not is_small or has_container(held):
             other = self.checker.copy
             for name in self.chosen(held):
                 copy[name] = copy_of(held[name], &left, other)
@@ -211,7 +213,7 @@ cdef class StoredContainers:
         """The keys or indexes of the entries to descend into."""
         cdef Py_ssize_t size = len(held)
         if size <= sizes.visited_entries_max:
-            return places(held)
+            return subscripts_of(held)
         if not PyDict_Check(held):
             return (0, 1, size - 2, size - 1)
         cdef list names = self.named(held)
@@ -222,7 +224,7 @@ cdef class StoredContainers:
         """The keys of a dict that the words name."""
         cdef list names = []
         for word in self.words:
-            if not is_fixed(<PyObject*> word):
+            if not is_scalar(<PyObject*> word):
                 continue
             if PyDict_GetItemWithError(held, word) != NULL:
                 names.append(word)
@@ -230,49 +232,51 @@ cdef class StoredContainers:
                 names.append(int(word))
         return names
 
-    cdef bint fits(self, object value, int depth, bint whole) except -1:
+    cdef bint can_store(self, object value, int depth, bint whole) except -1:
         """Whether a container's contents can be stored: all if `whole`, or else the chosen."""
         cdef bint sees_ends = not whole and is_large_deque(value)
-        cdef object held = ends_of(value, 2) if sees_ends else inside(value)  # see `chosen`
+        cdef object held = ends_of(value, 2) if sees_ends else contents_of(value)  # see `chosen`
         cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
         cdef Py_ssize_t size = len(value) if sees_ends else len(held)
         cdef bint is_large = not whole and size > sizes.saved_entries_max
         cdef int kind
         if held is value and not is_large and form_of(value) == FORM_BLOCKS:
             held = list(value)
-        if depth >= NESTED_MAX or self.places > PLACES_MAX:
+        if depth >= NESTED_MAX or self.revisits > REVISITS_MAX:
             return False
         if size > sizes.saved_entries_max or depth >= LEVELS or size > limit_at(depth):
             self.is_partial = True
         if held is not value and not is_large and has_tagged_scores(value):
             return False
         if not is_large:
-            kind = self.nature_in(held)
-            if kind != HOLDER:
-                return kind == PLAIN
+            kind = self.worst_category(held)
+            if kind != CONTAINER:
+                return kind == SCALAR
         if size > sizes.visited_entries_max:
             self.is_partial = True
-        for name in places(held) if whole else self.chosen(held):
+        for name in subscripts_of(held) if whole else self.chosen(held):
             one = held[name]
-            kind = self.nature_of(one)
-            if kind == WRONG or (is_large and PyDict_Check(held) and not self.allows_key(name)):
+            kind = self.category_of(one)
+            if kind == UNSTORABLE or (
+                is_large and PyDict_Check(held) and not self.allows_key(name)
+            ):
                 return False
-            if kind == PLAIN:
+            if kind == SCALAR:
                 continue
-            if refs_of(<PyObject*> one) > holders or has_lifetimes(one):
+            if refs_of(<PyObject*> one) > holders or has_field_ttls(one):
                 self.note_shared(one)
             elif self.checker is not None:
                 hide_from_collector(one)
-            if not self.fits(one, depth + 1, whole):
+            if not self.can_store(one, depth + 1, whole):
                 return False
         return True
 
     cdef int note_shared(self, object container) except -1:
-        """`fits` has met a container that something else refers to, such as the key's old value."""
-        cdef bint needs_copy = type(container) is not tuple or has_holder(container)
+        """Note a container that something else refers to, such as the key's old value."""
+        cdef bint needs_copy = type(container) is not tuple or has_container(container)
         self.is_shared |= needs_copy
         if not self.surveys or (needs_copy and self.is_revisited(container)):
-            self.places += 1
+            self.revisits += 1
         return 0
 
     cdef bint is_revisited(self, object container) except -1:
@@ -284,34 +288,34 @@ cdef class StoredContainers:
         self.shared_ids.add(address)
         return False
 
-    cdef inline void reset_places(self) noexcept:
-        self.places = 0
+    cdef inline void reset_revisits(self) noexcept:
+        self.revisits = 0
         self.shared_ids = None
 
-    cdef int nature_in(self, object held) except -1:
-        """WRONG if any element is, otherwise HOLDER if any is a container, otherwise PLAIN."""
+    cdef int worst_category(self, object held) except -1:
+        """UNSTORABLE if any element is, else CONTAINER if any is one, else SCALAR."""
         cdef PyObject* key
         cdef PyObject* item
         cdef Py_ssize_t at = 0
-        cdef int found = PLAIN, kind
+        cdef int found = SCALAR, kind
         if PyDict_Check(held):
             while PyDict_Next(held, &at, &key, &item):
-                if is_common(key) and is_common(item):
+                if is_latin1(key) and is_latin1(item):
                     continue
                 name, one = <object> key, <object> item  # hold them: checking may run any code
-                kind = self.nature_of(one)
-                if kind == WRONG or not self.allows_key(name):
-                    return WRONG
+                kind = self.category_of(one)
+                if kind == UNSTORABLE or not self.allows_key(name):
+                    return UNSTORABLE
                 found = max(found, kind)
             return found
         while at < PySequence_Fast_GET_SIZE(held):
             item = <PyObject*> PySequence_Fast_GET_ITEM(held, at)
             at += 1
-            if is_common(item):
+            if is_latin1(item):
                 continue
-            kind = self.nature_of(<object> item)
-            if kind == WRONG:
-                return WRONG
+            kind = self.category_of(<object> item)
+            if kind == UNSTORABLE:
+                return UNSTORABLE
             found = max(found, kind)
         return found
 
@@ -328,15 +332,15 @@ cdef class StoredContainers:
                 self.placed[key] = True
         for key, is_new in self.placed.items():
             found = self.classify(data, key, True, is_new)
-            if found == WRONG:
+            if found == UNSTORABLE:
                 wrong = appended(wrong, key)
-            elif found == HOLDER:
+            elif found == CONTAINER:
                 shared = appended(shared, key)
         for key in self.fetched:
-            found = PLAIN if key in self.placed else self.classify(data, key, False, False)
-            if found == WRONG:
+            found = SCALAR if key in self.placed else self.classify(data, key, False, False)
+            if found == UNSTORABLE:
                 wrong = appended(wrong, key)
-            elif found == HOLDER:
+            elif found == CONTAINER:
                 shared = appended(shared, key)
         try:
             if wrong is not None:
@@ -355,7 +359,7 @@ cdef class StoredContainers:
         cdef PyObject* value
         if shared is None and not self.unsurveyed:
             return 0
-        self.lent_keys = [*self.placed, *self.fetched]
+        self.used_keys = [*self.placed, *self.fetched]
         # Backups and the variables in a traceback would distort the counts of references.
         PyDict_Clear(self.fetched)
         if error is not None:
@@ -385,7 +389,7 @@ cdef class StoredContainers:
         """
         cdef Py_ssize_t values_left
         cdef PyObject* value
-        keys, self.lent_keys = self.lent_keys, None
+        keys, self.used_keys = self.used_keys, None
         if keys is None or self.checker.has_warned_of_sharing:
             return 0
         met_ids = set()
@@ -404,7 +408,7 @@ cdef class StoredContainers:
     cdef str survey_record(self, Keyspace data, object key, object result):
         """Check all of a container, now or later. Returns why the write has failed, or ""."""
         cdef PyObject* value = PyDict_GetItemWithError(data, key)
-        if value == NULL or nature(<object> value) != HOLDER:  # a packed value needs no check
+        if value == NULL or category(<object> value) != CONTAINER:  # a packed value needs no check
             return ""
         cdef Survey found = survey(<object> value, sizes.record_values_max, sizes.record_length_max)
         reason = ""
@@ -436,7 +440,7 @@ cdef class StoredContainers:
             handlers = {self.checker.handler, *(handlers or ())}
             if target is self:
                 self.check_at_end(new)
-        if handlers is not None and len(target.unchecked) < UNCHECKED_MAX and is_name(new):
+        if handlers is not None and len(target.unchecked) < UNCHECKED_MAX and is_top_key(new):
             target.unchecked[new] = handlers
 
     def follow_element(self, source, target, /):
@@ -445,7 +449,7 @@ cdef class StoredContainers:
             return
         if source in self.fetched or source in self.placed:
             self.fetched.setdefault(target, None)
-        if source in self.unchecked and len(self.unchecked) < UNCHECKED_MAX and is_name(target):
+        if source in self.unchecked and len(self.unchecked) < UNCHECKED_MAX and is_top_key(target):
             self.unchecked.setdefault(target, set()).update(self.unchecked[source])
 
     def has_created(self, key, /):
@@ -462,7 +466,7 @@ cdef class StoredContainers:
         cdef StoredContainers probe = StoredContainers()
         probe.words = self.words
         probe.takes_enums = probe.takes_scalars = probe.surveys = True
-        return probe.fits(container, 0, False) and not probe.is_partial
+        return probe.can_store(container, 0, False) and not probe.is_partial
 
     def may_have_changed_others(self, Keyspace data not None, keys, /):
         """Whether the handler may have changed any key but these."""
@@ -485,31 +489,36 @@ cdef class StoredContainers:
         self.unchecked, other.unchecked = other.unchecked, self.unchecked
 
     cdef int classify(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
-        """WRONG if the value at `key` cannot be stored, or HOLDER if part of it is shared."""
+        """Check the value at `key`, and schedule further checks if that has not seen all of it.
+
+        Returns UNSTORABLE if it is, CONTAINER if a part is shared and must be copied, and SCALAR if
+        there is nothing to do.
+        """
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
-        if found == NULL or is_fixed(found) or is_packed(found):
-            return PLAIN
-        if self.keeps_values and nature(<object> found) != HOLDER:  # older levels fail on a bool
-            return PLAIN
-        self.reset_places()
+        if found == NULL or is_scalar(found) or is_packed(found):
+            return SCALAR
+        # A bool gets this far. Older levels fail on it below, and their logs must replay alike.
+        if self.keeps_values and category(<object> found) != CONTAINER:
+            return SCALAR
+        self.reset_revisits()
         self.is_shared = is_placed and refs_of(found) > 1
         self.is_partial = self.has_enums = False
-        if not self.fits(<object> found, 0, is_new):
+        if not self.can_store(<object> found, 0, is_new):
             self.check_later(key)
-            return WRONG
+            return UNSTORABLE
         if self.is_partial and (not is_new or key in self.fetched):
             self.check_later(key)
         if self.is_partial and not is_new:
             self.check_at_end(key)
         if self.has_enums:
             self.with_enums[key] = is_new
-        return HOLDER if self.is_shared else PLAIN
+        return CONTAINER if self.is_shared else SCALAR
 
     cdef int check_later(self, object key) except -1:
         cdef PyObject* handlers = PyDict_GetItemWithError(self.unchecked, key)
         if handlers != NULL:
             (<set> handlers).add(self.handler)
-        elif PyDict_Size(self.unchecked) < UNCHECKED_MAX and is_name(key):
+        elif PyDict_Size(self.unchecked) < UNCHECKED_MAX and is_top_key(key):
             self.unchecked[key] = {self.handler}
         return 0
 
@@ -523,8 +532,8 @@ cdef class StoredContainers:
 
 cpdef bint storable(value) except -1:
     """Whether a value can be stored, with all that it holds."""
-    cdef int kind = nature(value)
-    return kind == PLAIN or (kind == HOLDER and StoredContainers().fits(value, 0, True))
+    cdef int kind = category(value)
+    return kind == SCALAR or (kind == CONTAINER and StoredContainers().can_store(value, 0, True))
 
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
@@ -533,15 +542,15 @@ def storable_with_enums(value, /, bint surveys=True):
 
     A log entry must pass the `surveys` of its store, which depends on the level.
     """
-    cdef int kind = nature(value)
-    if kind != HOLDER:
-        return kind == PLAIN or is_enum(value) or is_tagged_scalar(value)
+    cdef int kind = category(value)
+    if kind != CONTAINER:
+        return kind == SCALAR or is_enum(value) or is_tagged_scalar(value)
     cdef StoredContainers stored = StoredContainers()
     stored.takes_enums = stored.takes_scalars = True
     stored.surveys = surveys
-    return stored.fits(value, 0, True)
+    return stored.can_store(value, 0, True)
 
 
 def storable_key(key, is_inner=True, /):
     """Whether `key` is valid in a stored dict or, unless `is_inner`, as a top-level key."""
-    return is_key(key) if is_inner else is_name(key)
+    return is_key(key) if is_inner else is_top_key(key)

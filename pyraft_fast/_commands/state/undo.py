@@ -4,7 +4,7 @@
     ticket["tags"] = {"urgent"}      # a set; we find it only when the handler returns
 
 The node saves a small container whole when a handler fetches it, and of a larger one only the
-entries that are likely to change (`StoredContainers.kept`). Putting that back can itself lose data:
+entries that are likely to change (`StoredContainers.back_up`). Restoring that can itself lose data:
 
     job = node.data["todo"].pop()
     job["tags"] = {"urgent"}

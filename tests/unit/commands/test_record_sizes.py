@@ -14,7 +14,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import LongList, RedisList
 from tests.unit.commands.fake_node import at_level, in_entry, reloaded
 
-PLACES_MAX = 1 << 17  # as in _keyspace_writing.pxi
+REVISITS_MAX = 1 << 17  # as in _keyspace_writing.pxi
 SIZES = [3, 8, 9, 64, 65, 1000, 1024]
 SHAPES = [list, tuple, RedisList, LongList, lambda parts: dict(enumerate(parts))]
 
@@ -142,16 +142,16 @@ def test_very_many_records_can_go_into_a_new_list(node, make):
         old = data.pop("key")
         data["key"] = make(old[1:])
 
-    node.data["key"] = [{} for _ in range(PLACES_MAX + 3)]
+    node.data["key"] = [{} for _ in range(REVISITS_MAX + 3)]
     run(node, drop_first)
-    assert len(node.data["key"]) == PLACES_MAX + 2
+    assert len(node.data["key"]) == REVISITS_MAX + 2
 
 
 def test_a_refused_value_does_not_cost_the_many_records_beside_it(node):
-    node.data["key"] = {"points": [(0, 0)] * (PLACES_MAX + 1), **dict.fromkeys(range(70))}
+    node.data["key"] = {"points": [(0, 0)] * (REVISITS_MAX + 1), **dict.fromkeys(range(70))}
     with pytest.raises(TypeError, match="type set"):
         run(node, lambda data: data["key"].update(tags={"a set"}))
-    assert len(node.data["key"]["points"]) == PLACES_MAX + 1
+    assert len(node.data["key"]["points"]) == REVISITS_MAX + 1
 
 
 @pytest.mark.parametrize(("level", "is_stored"), [(8, False), (9, True)])
