@@ -1,4 +1,8 @@
-# A dict that replaces its table in steps, before Python would do it at once (dict_growth.h).
+# A dict that resizes its hash table in steps (dict_growth.h).
+#
+# When a dict's table is full, Python builds a larger one at once. With millions of keys, that would
+# stall every node at the same log entry. So we build the next table ahead of time. A *position* is
+# an index into the dict's array of entries, which are in insertion order.
 #
 # For example, a node is loaded with ten million keys. At 5.42 million, the table is 31/32 full.
 # From then on, each new key also indexes 64 positions for the next table. At 5.51 million keys, the
@@ -23,14 +27,19 @@ cdef extern from "dict_growth.h":
 cdef enum:
     KEYS_PER_STEP = 64
 
+# Whether this Python's dicts have the private layout that dict_growth.h relies on.
 layout_holds = dict_growth_check()
 
 
 cdef class GrowingDict(dict):
-    """Call `cancel_growth` before a change that may move keys, unless `put` makes it."""
+    """A dict that grows in steps if its keys are set with `put`.
+
+    The next table refers to keys by position. So call `cancel_growth` before any other change that
+    may move keys or reuse a position, such as `popitem`.
+    """
 
     cdef dict_growth growth
-    cdef size_t added  # keys, ever
+    cdef size_t added  # how many keys were ever added
     cdef readonly size_t generation  # changes whenever a position may have got another key
 
     def __dealloc__(self):

@@ -1,12 +1,71 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, always_allow_keywords=True
-"""The dict that handlers see as `node.data`.
+"""The dict that holds a database's keys, which handlers see as `node.data`.
 
-To other code a `Keyspace` is a plain dict. It does two more things:
+A *handler* is a function that the user's program has registered as a command. It treats the data as
+an ordinary dict, and every node runs it if it writes. Ordinary Python can easily make nodes differ:
 
-- It asks its `KeyTracker` before each change, and tells it what was touched. Start with
-  `_keyspace_tracker.pxi`, which has the rules.
-- It stores rarely used values in a packed form, and unpacks them on access
-  (`_keyspace_packed.pxi`).
+    node.data["a"] = 1                  # in a read, which only one node runs
+    node.data["a"]["tags"] = {"x"}      # a set, which a snapshot cannot hold
+    node.data["b"] = node.data["a"]     # one dict now, but two after a restart
+    node.data["a"] = time.time()        # another value on each node
+
+`Keyspace` is a dict that refuses the first two, makes a copy for the third, and hashes all changes
+into a *digest*, by which the nodes notice the fourth. It cannot see a change inside a stored list
+or dict, a *container*. So it notes which containers a command *fetches*, and examines those when
+the command ends. It also saves memory, and avoids long pauses when large dicts grow or are freed.
+
+The files
+---------
+They are all included here, and share one namespace. Start with `_keyspace_tracker.pxi`.
+
+    who may change what      tracker, reading, slots, deadlines
+    checking write handlers  handler, notes, writing, storable, sharing, enums, answers
+    comparing nodes          digest, changes, outcome, full_check, depth
+    WATCH, blocked clients   listeners
+    saving memory            packed, views, strings, raw
+    avoiding pauses          _growing.pxi, growth, freeing
+
+`_commands.state` owns the keyspaces, and has the slow paths. As there, a command's *words* are its
+name and arguments. The *level* is the cluster's feature version: old logs must replay exactly, so
+some branches keep what older levels did. A *machine* is a class with replicated fields, whose
+writes run on one node. A *tagged scalar* is a Decimal, date, UUID or long int (`_scalars.pyx`).
+
+Threads
+-------
+Only the serving thread changes the data. The program's other threads may read at any time, with
+only the GIL to protect them. Any Python code that we call, even a finalizer during an allocation,
+may let another thread run. So a borrowed pointer must be held or looked up again across such calls.
+
+Packed values
+-------------
+As Python objects, a hash of five short fields takes a kilobyte. So values that have not been used
+recently are *packed* into one object with a type code and their snapshot bytes (`_entry.Packed`).
+For example, `HSET user:1 name Ann` creates a packed hash, and `HGET user:1 name` reads its bytes.
+`node.data["user:1"]` unpacks it into a dict. That dict is *warm*, and is packed again (*cooled*)
+once `warm_max` other collections have been unpacked.
+
+Packing is local to a node and must never be visible. It cannot affect replies, digests, snapshots,
+watches, iteration order, or a program that holds a list across two commands.
+
+Plain dict access, such as `dict.get(data, key)` or `store.get_raw`, does not unpack; `Store.find`
+does. `Store.peek` and `Store.edit` return a *view* that works on the packed bytes.
+`tests/unit/commands/test_packed.py` runs the same commands on a store that always packs and on one
+that never does.
+
+Raw texts
+---------
+As a `str`, binary data take up to four times their size. So a value of 256 bytes or more that is
+not ASCII stays bytes, in a `RawText` (`_raw_text.pyx`). The log and snapshots are the same for both
+forms.
+
+1. A raw text equals its `str` in every encoding, digest, comparison and length. Nodes may hold
+   different forms.
+2. A word is raw only where its command's spec declares `values`. Any built-in command may find one
+   in a hash, list or stream.
+3. A program never gets one. The entries of handler tables decode their replies, and `node.data`
+   decodes a container in place when it hands that out.
+
+`tests/unit/commands/test_raw_values.py` runs every data command on both forms.
 """
 
 from collections import deque
@@ -72,7 +131,7 @@ cdef enum Assignment:
     BY_SET  # `data.set`, which does
     BY_COMMAND  # `data.create`; the handler does not get to hold that value
 
-cdef object _nothing = object()
+cdef object _nothing = object()  # stands for "no key" or "no value", since None can be either
 
 include "_growing.pxi"
 
@@ -114,11 +173,11 @@ cdef class Keyspace(GrowingDict):
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
     cdef dict next_tables  # of its large values, by key; see _keyspace_growth.pxi
-    cdef Py_ssize_t scanned  # the work of views; see sizes.view_elements_max
+    cdef Py_ssize_t scanned  # elements that views have scanned lately; see `open_view`
     cdef public bint keeps_raw  # its containers may hold raw texts; see _keyspace_raw.pxi
-    cdef set exposed  # the keys of large containers that hold none, and get none
-    cdef Py_ssize_t exposed_bytes  # of the hashes' and lists' raw texts that programs have fetched
-    cdef public object on_exposed  # gets the handler's name at each such fetch, once those are many
+    cdef set exposed  # the keys of large containers that are kept free of raw texts
+    cdef Py_ssize_t exposed_bytes  # the size of the raw texts that were decoded for the program
+    cdef public object on_exposed  # warns, given the handler's name, once that size is large
 
     def __cinit__(self, KeyTracker tracker=None, /):
         self.tracker = KeyTracker() if tracker is None else tracker
@@ -162,14 +221,17 @@ cdef class Keyspace(GrowingDict):
         self.warm_max = warm_max
 
     def load(self, key, int code, plain, /):
-        """Store a small collection from a snapshot in packed form. If False, thaw and set it."""
+        """Store a small collection from a snapshot in packed form, and return whether it did.
+
+        If not, the caller must build the value and set the key itself.
+        """
         packed = None if self.warm_max < 0 else packed_plain(code, plain)
         if packed is not None:
             self.put(key, packed)
         return packed is not None
 
     cdef int place(self, object key, object value) except -1:
-        """Set a key without tracking it."""
+        """Set a key without tracking it. A wide str is packed at once, and a collection later."""
         if type(value) is RawText:
             return self.put(key, str(value) if self.warm_max < 0 else packed_raw(<RawText> value))
         if self.exposed and PyDict_GetItemWithError(self, key) != <PyObject*> value:
@@ -208,8 +270,10 @@ cdef class Keyspace(GrowingDict):
         ):
             self.warm.append(key)
             return 0
+
         value = <object> found  # hold it, since allocating may run a finalizer
         packed = packed_alone(value)
+        # Other code may have run meanwhile, and taken a reference or replaced the value.
         if packed is None or refs_of(found) > 2 or PyDict_GetItemWithError(self, key) != found:
             return 0
         return self.put(key, packed)
@@ -229,9 +293,11 @@ cdef class Keyspace(GrowingDict):
         value = unpack(kept, self.keeps_raw)
         if type(value) is str or type(value) is bytes:
             return value
+
         found = PyDict_GetItemWithError(self, key)
-        if found is not <PyObject*> kept:  # another thread was here
+        if found is not <PyObject*> kept:  # another thread has unpacked or replaced it
             return value if found is NULL else self.live(key)
+
         if PyUnicode_Check(key) and type(key) is not str:
             key = str.__str__(key)  # a str subclass could make the dict rebuild its table
         if self.exposed:
@@ -275,11 +341,13 @@ cdef class Keyspace(GrowingDict):
         if _raw_count[0]:
             adapt_words(self, key, words)
         self.tracker.guard.change(key)
+
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             if new_kind is None or self.warm_max < 0 or self.tracker.needs_value(key):
                 return None
             return open_view(self, key, None, _codes[new_kind], words, True)
+
         grow_value(self, key, found)
         stored = <object> found
         if is_packed(found) and not self.tracker.needs_value(key):
@@ -378,16 +446,19 @@ cdef class Keyspace(GrowingDict):
             self.tracker.note_write(key)
 
     cdef object for_program(self, object key, object value):
-        """A fetched value as a program gets it. Its lists are real ones, which JSON needs.
+        """A fetched value as a program gets it. Short deques become lists, which `json` accepts.
 
         A write handler gets the stored container, and a read handler gets a copy. Any other thread
         gets a copy of a list, and the stored container otherwise.
         """
         cdef KeyTracker tracker = self.tracker
         expose(self, key, value)
-        # Old logs may rely on what a read has changed inside a write, which all nodes run.
+
+        # Below level 5, even a read gets the stored container. Those logs may rely on changes that
+        # a read has made inside a write, which all nodes run.
         if not tracker.has_plain_lists or is_scalar(<PyObject*> value):
             return value
+
         if tracker.in_write_handler():
             if type(value) is not dict and isinstance(value, deque):
                 value = self.convert_deque(key, value)
@@ -427,7 +498,7 @@ cdef class Keyspace(GrowingDict):
         return value
 
     cdef object hand_out(self, object key, PyObject* found):
-        """The value `found` at `key`, as it is handed out and tracked."""
+        """Unpack the value `found` at `key` for a dict lookup, and report the fetch."""
         self.tracker.guard.change(key)
         if self.tracker.in_write_handler():
             grow_value(self, key, found)
@@ -469,6 +540,7 @@ cdef class Keyspace(GrowingDict):
         return self.for_command(key, self.unpacked_at(key, found), is_digested)
 
     cdef object for_command(self, object key, object value, bint is_digested):
+        """Return a value that a built-in command may change in place, and report the fetch."""
         if not is_scalar(<PyObject*> value):
             self.tracker.check_update(key)
         if self.tracker.is_recording():
@@ -491,16 +563,20 @@ cdef class Keyspace(GrowingDict):
 
     @cython.final
     cdef inline int assign(self, object key, object value, Assignment how) except -1:
+        """Set a key, and report that. In a write handler, an unstorable value raises TypeError."""
         cdef KeyTracker tracker = self.tracker
         cdef PyObject* found
         tracker.check_change(key)
         tracker.expire(key)
+
+        # Most built-in commands end here, since nothing needs to hear of the change.
         if not tracker.is_recording():
             if never_packs(<PyObject*> value):
                 self.put(key, value)
             else:
                 self.place(key, value)
             return 0
+
         cdef bint is_handler = tracker.rules().is_in_write_handler
         if is_handler:
             if is_stored_as_is(value) and is_latin1(<PyObject*> key) and tracker.is_unobserved():
@@ -511,6 +587,9 @@ cdef class Keyspace(GrowingDict):
             value = tracker.stored.put(self, key, value)
             if how != BY_COMMAND:
                 tracker.hold(value)
+
+        # As with SET, a handler's assignment removes the key's deadline. But storing a container
+        # back, as in `data[key] += [1]`, is a change in place like RPUSH, and keeps it.
         found = PyDict_GetItemWithError(self, key)
         # Whether two equal decimals are one object differs between nodes, so it must not count.
         same = value if found == <PyObject*> value and not is_tagged_scalar(value) else _nothing
@@ -518,9 +597,11 @@ cdef class Keyspace(GrowingDict):
             same is _nothing or is_scalar(found)
             or (type(same) is bool and tracker.stored.checker.replaces_booleans())
         ):
-            self.drop_expiry(key)  # unless it is the same container, changed in place
+            self.drop_expiry(key)
+
         self.place(key, value)
         tracker.note_write(key, same)
+        # A new value is digested in full, but not a container that was only put back or moved.
         if is_scalar(<PyObject*> value) or (same is _nothing and value is not tracker.stored.taken):
             tracker.note_assignment(key)
         return 0
@@ -542,6 +623,7 @@ cdef class Keyspace(GrowingDict):
             if default is _nothing:
                 raise KeyError(key)
             return default
+
         self.tracker.check_change(key)
         value = unpack(<object> found) if is_packed(found) else <object> found
         expose(self, key, value)

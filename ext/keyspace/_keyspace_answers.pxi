@@ -1,4 +1,7 @@
-# Notices a True inside a handler's answer, which clients get as OK. Included by _keyspace.pyx.
+# Warns of a True inside a handler's answer. Included by _keyspace.pyx.
+#
+# A handler returns True to answer OK. That also applies inside a list or dict, so a Redis client
+# gets {"paid": True} with "OK" in place of the boolean, which is rarely what the author meant.
 #
 # This only leads to a warning, so it looks no further than the start of a long answer.
 
@@ -9,14 +12,14 @@ cdef enum:
 
 
 cdef inline bint warn_of_inner_true(KeyTracker tracker, object handler, object answer) except -1:
-    """Returns whether it has warned."""
+    """Warn if an answer contains True. Returns whether it does, so the caller can stop looking."""
     cdef Py_ssize_t values_left = ANSWER_VALUES_MAX
     if answer is True or is_scalar(<PyObject*> answer):
         return False
     if not has_true(<PyObject*> answer, &values_left):
         return False
     if type(answer) is dict and len(answer) == 1 and not CONTROLS.isdisjoint(answer):
-        return False  # such as {"quit": True}
+        return False  # an instruction for the connection, such as {"quit": True}
     if handler is not None and tracker.on_inner_true is not None:
         tracker.on_inner_true(handler)
     return True

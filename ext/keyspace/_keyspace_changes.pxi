@@ -1,5 +1,8 @@
 # The digest of what one command has changed. Included by _keyspace.pyx.
 #
+# Hashing all data to compare nodes would take too long. Instead, for a sample of the log's entries,
+# each node hashes the keys that each command has changed, and `_server.digests` compares the sums.
+#
 # Equal changes give equal digests in every process. A container that was fetched but not changed
 # does not count, because nodes may read keys in different orders with the same effect. Replies do
 # not count either: they are not data, and may name the node.
@@ -38,6 +41,8 @@ cdef class ChangeDigest:
         cdef u64 total = 0
         cdef u64 now
         self.is_on = False
+
+        # The keys' digests are added up, so that their order does not matter.
         if not self.has_overflowed:
             for key in self.written:
                 total += mixed(safe_digest(key), key_digest(key, data, deadlines))
@@ -45,6 +50,7 @@ cdef class ChangeDigest:
                 now = safe_digest(data.get_unpacked(key))
                 if now != <u64>before and key not in self.written:
                     total += mixed(safe_digest(key), key_digest(key, data, deadlines))
+
         total = mixed(total, mixed(self.has_overflowed, self.is_cleared))
         self.forget_keys()
         return mixed(mixed(IS_COMMAND, safe_digest(name)), total)
@@ -96,7 +102,7 @@ cdef class ChangeDigest:
         return 0
 
     cdef int note_copy(self, object key, object copy) except -1:
-        """Compare with this copy instead of the container, if that has been recorded."""
+        """A read has got a copy of a fetched container. Make that the baseline for `end_read`."""
         if key in self.fetched:
             self.fetched[key] = safe_digest(copy)
         return 0

@@ -1,4 +1,8 @@
-# The deadlines of a keyspace. Included by _keyspace.pyx.
+# The expiry times of a keyspace's keys. Included by _keyspace.pyx.
+#
+# `DeadlineTable` (_deadlines.pyx) stores them in the order of expiry. They are replicated data just
+# like values, so this subclass passes each access through the keyspace's tracker. A read cannot set
+# a deadline, for example, and a new deadline breaks a WATCH.
 
 
 @cython.final
@@ -14,6 +18,7 @@ cdef class Deadlines(DeadlineTable):
         return self.arrays.count > 0 and self.find(<PyObject*> key) >= 0
 
     cdef inline u64 digest_of(self, object key) except? 0:
+        """The digest of a key's deadline, or a constant if it has none."""
         deadline = self.lookup(<PyObject*> key) if self.arrays.count else None
         return 2 if deadline is None else safe_digest(deadline)
 
@@ -75,7 +80,7 @@ cdef class Deadlines(DeadlineTable):
         return taken
 
     def exchange(self, Deadlines other not None, /):
-        """Swap contents. The caller has just done that with the values, so it is allowed to."""
+        """Swap contents. This checks no permission, since swapping the values has done that."""
         self.tracker.note_exchange(self, other)
         other.tracker.note_exchange(other, self)
         self.swap(other)

@@ -1,4 +1,8 @@
-# Declares recursion_depth.h, and checks that its counters mean what it assumes.
+# Lets a handler start at recursion depth 0, so that it hits the limit alike on every node.
+#
+# Nodes reach a handler through different numbers of frames. A deeply nested argument could
+# otherwise raise RecursionError on only some of them. recursion_depth.h sets CPython's private
+# counters, so we test at import that they work as it assumes.
 
 from contextlib import ExitStack
 

@@ -1,10 +1,21 @@
-# The 64-bit digest of a value. It takes bounded time, and equal values agree in every process.
+# The 64-bit digest of a value, by which nodes compare their data. Included by _keyspace.pyx.
 #
-# Two words are mixed by a folded 64-by-64-bit multiplication, as in wyhash. Ordered elements are
-# mixed in order, and unordered ones are summed. A container with more elements than its level
-# allows is represented by its type, its length and, if it is ordered, both ends. No user code runs:
-# built-in containers and their subclasses are walked through the C API, and any other object is
-# represented by the name of its type. A walk that starts at level WHOLE leaves nothing out.
+# Python's `hash` will not do, since it differs between processes and refuses lists and dicts.
+# Digests are recorded, and compared between releases, so no constant or formula here may change.
+#
+# A digest must be cheap even after an RPUSH to a list of a million elements. So a large container
+# counts only by its type, its length and, if it is ordered, both ends. The limits shrink with
+# `level`, which in this file is the depth of nesting:
+#
+#     level                               0    1    2    3
+#     digested in full up to (LIMITS)   128   16    8    4    elements
+#     otherwise, at each end (ENDS)       8    1    1    1
+#
+# A digest that starts at the level WHOLE leaves nothing out.
+#
+# Two numbers are mixed by a folded 64-by-64-bit multiplication, as in wyhash. Ordered elements are
+# mixed in order, and unordered ones are summed. No user code runs: built-in containers and their
+# subclasses are walked through the C API, and an unknown object counts by the name of its type.
 
 from cpython.pyport cimport PY_SSIZE_T_MAX
 
@@ -56,7 +67,7 @@ ctypedef object (*GetItem)(object items, Py_ssize_t at)
 
 cdef enum:
     LEVELS = 4  # deeper containers count by type and length
-    WHOLE = -100  # the levels below 0, as many as a stored value can have, are not limited
+    WHOLE = -100  # negative levels have no limits, and no stored value is nested deeper than 100
     WHOLE_BYTES_MAX = 16384  # of a text; a longer one counts by its length and both ends
     END_BYTES = 8192
 
@@ -66,7 +77,7 @@ cdef u64 KEY_B = 0x589965cc75374cc3ULL
 cdef Py_ssize_t* LIMITS = [128, 16, 8, 4]
 cdef Py_ssize_t* ENDS = [8, 1, 1, 1]
 
-# What a value is; part of every digest.
+# Type tags, which keep values such as "a" and b"a" from having the same digest.
 cdef enum:
     IS_NONE = 1
     IS_BOOL = 2
@@ -82,14 +93,15 @@ cdef enum:
     IS_OTHER = 12
     IS_COMMAND = 13
 
-# Forms of the worker's types, for `know`; part of a digest too.
+# A *form* says how one of our own value types (`_commands.types`) holds its elements. The store
+# passes each type to `register`. Forms serve as type tags too.
 cdef enum:
     NO_FORM = 0
-    FORM_DEQUE = 32  # a deque
-    FORM_ITEMS = 33  # its members lie in order in `items`
-    FORM_SCORES = 34  # `scores` maps members to floats, `entries` sorts them
-    FORM_TREE = 35  # a dict of another kind; it may have `field_deadlines`
-    FORM_BLOCKS = 36  # counts as a deque; `between` gives some elements
+    FORM_DEQUE = 32  # a list, which is a deque
+    FORM_ITEMS = 33  # a set or stream; `items` lists its members, or a summary
+    FORM_SCORES = 34  # a sorted set; `scores` maps members to floats, and `entries` sorts them
+    FORM_TREE = 35  # a subclass of dict: a tree, or a hash with `field_deadlines`
+    FORM_BLOCKS = 36  # a long list, with packed blocks in its middle; it is digested like a deque
 
 RUN = FORM_DEQUE
 ITEMS = FORM_ITEMS
@@ -99,7 +111,7 @@ BLOCKS = FORM_BLOCKS
 
 cdef dict _forms = {}
 cdef object _deque_iter = deque.__iter__
-# These see only the tail of a long list.
+# A long list is a deque that holds only its tail. These slots see nothing but that tail.
 cdef GetSize _deque_size = <GetSize> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_length)
 cdef GetItem _deque_get = <GetItem> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_item)
 cdef object _set_iter = set.__iter__
@@ -181,11 +193,13 @@ cdef list ends_of(object items, Py_ssize_t count):
     cdef list ends
     if not isinstance(items, deque):  # the slots do not check that
         raise TypeError("only a deque can be registered as a list")
+
     front = items.middle.front if form_of(items) == FORM_BLOCKS else items
     if _deque_size(front) >= count:
         ends = [_deque_get(front, at) for at in range(count)]
     else:
         ends = items.between(0, count)
+
     tail_size = _deque_size(items)
     if tail_size < count:
         return ends + items.between(len(items) - count, len(items))
@@ -216,7 +230,7 @@ cdef u64 digest_dict(object items, int tag, int level) except? 0:
     cdef u64 total = 0
     if level < LEVELS and size <= limit_at(level):
         while PyDict_Next(items, &place, &key, &value):
-            name, item = <object>key, <object>value  # held, as in a list
+            name, item = <object>key, <object>value  # strong references; see `element_at`
             total += mixed(digest_value(name, level + 1), digest_value(item, level + 1))
     return mixed(mixed(tag, <u64>size), total)
 
@@ -261,6 +275,7 @@ cdef u64 digest_sorted_set(object value, int level) except? 0:
 
 
 cdef u64 digest_value(object value, int level) except? 0:
+    """The digest of a value at depth `level`. Unlike `safe_digest`, this may raise."""
     if PyUnicode_Check(value):
         return digest_span(
             <const char*>PyUnicode_DATA(value),
@@ -280,6 +295,7 @@ cdef u64 digest_value(object value, int level) except? 0:
         return digest_span(PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value), IS_BYTES, level)
     if type(value) is RawText:
         return raw_digest(<RawText> value, level)
+
     cdef int form = form_of(value)
     if form != NO_FORM:
         return digest_registered(value, form, level)
@@ -293,6 +309,7 @@ cdef u64 digest_value(object value, int level) except? 0:
         return digest_set(_set_iter(value), PySet_GET_SIZE(value), level)
     if PyFrozenSet_Check(value):
         return digest_set(_frozenset_iter(value), PySet_GET_SIZE(value), level)
+
     if is_tagged_scalar(value):
         tag, text = encode_scalar(value)
         return mixed(mixed(IS_OTHER, tag), digest_value(text, level))
@@ -300,7 +317,7 @@ cdef u64 digest_value(object value, int level) except? 0:
 
 
 cdef u64 digest_registered(object value, int form, int level) except? 0:
-    """A value of one of the worker's types."""
+    """A value of one of our own types, by its form."""
     cdef u64 state
     if form == FORM_DEQUE or form == FORM_BLOCKS:
         return digest_deque(value, level)

@@ -1,5 +1,8 @@
 # Replaces the members of str and int enums by their values. Included by _keyspace.pyx.
 #
+# A handler may store `Status.PAID`, but a snapshot holds only "paid". A later handler that reads
+# `.name` would then fail only on restarted nodes. So all nodes store "paid" when the handler ends.
+#
 # Deep in a large container, a member stays until that container's full check. A node that loads a
 # snapshot meanwhile gets the value. So digests, checks and commands must treat the two alike.
 
@@ -45,6 +48,9 @@ cdef int replace_enum_keys(object entries, object names) except -1:
         plain = plain_key(name)
         if plain is name:
             continue
+
+        # Assigning to an equal key would keep the old key object. The last key can be deleted and
+        # added again. For any other, we must rebuild the dict to keep its order.
         if name is next(_dict_reversed(entries)):
             pairs = [(name, entries[name])]
             PyDict_DelItem(entries, name)
@@ -70,6 +76,7 @@ cdef object without_enums(object value, StoredContainers stored):
     names = (
         subscripts_of(held) if chosen is None or len(held) <= sizes.saved_entries_max else chosen
     )
+
     for name in names:
         item = held[name] if not PyDict_Check(held) else held.get(name)
         if is_scalar(<PyObject*> item):
@@ -83,6 +90,7 @@ cdef object without_enums(object value, StoredContainers stored):
             if type(target) is tuple:
                 target = list(target)
             target[name] = plain
+
     if PyDict_Check(held):
         replace_enum_keys(held, names)
     return tuple(target) if type(value) is tuple else value

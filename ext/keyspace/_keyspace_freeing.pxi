@@ -1,5 +1,8 @@
 # Frees large values a few elements at a time. Included by _keyspace.pyx.
 #
+# Dropping the last reference to a huge set frees all its members at once, while clients wait. So
+# after UNLINK or expiry, `_commands.state.background_jobs` keeps the value and calls `free_some`.
+#
 # A container is emptied only while nothing else refers to it. Otherwise we merely let go of it, so
 # a program or a reply that still holds it sees no change.
 
@@ -33,9 +36,13 @@ cdef Py_ssize_t take_apart(object value, list garbage) except -1:
         size = len(value)
     else:
         size = _deque_length(value) if isinstance(value, deque) else 0
+
+    # An object without elements of its own may wrap large parts, as a sorted set does. Keep those
+    # alive on the stack, or they would be freed along with it.
     if size == 0:
-        garbage += get_referents(value)  # such as the two parts of a sorted set
+        garbage += get_referents(value)
         return 0
+
     garbage.append(value)
     count = min(size, sizes.freed_values_max)
     if isinstance(value, Ranks):

@@ -1,11 +1,14 @@
-# Walks all of a stored value, for `_commands.state.full_checks`. Included by _keyspace.pyx.
+# Digests and validates all of a large value. Included by _keyspace.pyx.
+#
+# The checks after a handler see only a few entries of a large container. A later log entry makes
+# every node look at the rest; `_commands.state.full_checks` applies it.
 #
 # Unlike a command's digest, this one covers data of any age, which one node may have from the log
 # and another from a snapshot. So it ignores what a snapshot or packing may change: the class of a
 # list or dict, whether a value is a member of an enum, and how a text is split into characters.
 
 cdef enum:
-    BYTES_PER_VALUE = 128  # of a text, which take about as long as one more value
+    BYTES_PER_VALUE = 128  # so many bytes of text take as long to digest as one more value
 
 
 @cython.final
@@ -31,11 +34,13 @@ cdef class FullCheck:
             replace_enums(data, key, None)
 
     cdef u64 visit(self, object value, int depth) except? 0:
+        """Return a value's digest, and note its size and any enums or unstorable parts."""
         if is_latin1(<PyObject*> value) and PyUnicode_GET_LENGTH(value) < BYTES_PER_VALUE:
             return digest_value(value, WHOLE)
         cdef int kind = category(value)
         if kind == CONTAINER:
             return self.visit_container(value, depth)
+
         if kind == UNSTORABLE and is_enum(value):
             self.has_enums = True
             value = scalar_of(value)
@@ -49,10 +54,12 @@ cdef class FullCheck:
     cdef u64 visit_container(self, object value, int depth) except? 0:
         cdef int form = form_of(value)
         cdef u64 state = IS_LIST
+        # A cycle ends here. Using up the budget stops the outer loops too.
         if depth >= NESTED_MAX:
             self.has_unstorable = True
             self.values += self.values_max + 1
             return 0
+
         items = contents_of(value) if form == FORM_ITEMS or form == FORM_SCORES else value
         self.values += len(items)
         if self.values > self.values_max:
@@ -71,7 +78,7 @@ cdef class FullCheck:
         cdef PyObject* entry
         cdef u64 total = 0
         while self.values <= self.values_max and PyDict_Next(entries, &at, &key, &entry):
-            name, item = <object> key, <object> entry  # held, as in `digest_dict`
+            name, item = <object> key, <object> entry  # strong references; see `element_at`
             if has_scores:
                 item = float(item) or 0.0  # as a snapshot has it, and with one kind of zero
             total += mixed(self.visit(name, depth + 1), self.visit(item, depth + 1))

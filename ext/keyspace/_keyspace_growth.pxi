@@ -37,7 +37,10 @@ cdef inline object dict_of(PyObject* value):
 
 
 cdef inline int grow_value(Keyspace data, object key, PyObject* value) except -1:
-    """Take a step for a value that a write is about to get. The caller must not hold it yet."""
+    """Do a step of resizing for a value that a write is about to fetch, if it is nearly full.
+
+    The caller must not own a reference yet, or the dict would seem to be in use.
+    """
     members = dict_of(value)
     if members is not None and dict_growth_is_due(members, sizes.growing_positions_min):
         step_towards_next_table(data, key, members, 0)
@@ -45,7 +48,10 @@ cdef inline int grow_value(Keyspace data, object key, PyObject* value) except -1
 
 
 cdef bint step_towards_next_table(Keyspace data, key, members, Py_ssize_t extra) except -1:
-    """Continue the growth of `members`, and return whether positions are left to index."""
+    """Add entries of `members` to its next table, and return whether any are left to add.
+
+    `extra` enlarges the step. If the table is complete and the dict is unused, it is switched in.
+    """
     cdef NextTable table = data.next_tables.get(key)
     if table is None:
         table = data.next_tables[key] = NextTable()

@@ -1,11 +1,19 @@
 # Runs a program's write handler, and the checks that follow it. Included by _keyspace.pyx.
+#
+# A handler changes stored lists and dicts directly, so we learn what it has done only when it ends.
+# It is not a transaction: if it raises, its changes stay. So the checks run in that case too.
+#
+#     tracker.notes    records which keys the handler touches (_keyspace_notes.pxi)
+#     tracker.stored   checks the containers that it has stored or fetched (_keyspace_writing.pxi)
+#     checker          words errors and warnings, and undoes changes (`_commands.state.value_check`)
+#     outcome          gets the digest of its changes (_keyspace_outcome.pxi)
 
 
 @cython.final
 cdef class WriteHandler:
     """Wraps a program's write handler.
 
-    `call` replaces its function, because Python calls a bound method faster than an object.
+    Use `call` in place of the handler. Python calls a bound method faster than a `__call__`.
     """
 
     cdef object name
@@ -16,7 +24,7 @@ cdef class WriteHandler:
     cdef Outcome outcome
     cdef Keyspace data
     cdef Deadlines deadlines
-    cdef bint has_warned  # of its answer
+    cdef bint has_warned  # of a True inside its answer
 
     def __init__(self, run, store, checker, /):
         self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
@@ -27,12 +35,17 @@ cdef class WriteHandler:
         """Run the handler. Raises TypeError if it left a value that cannot be stored."""
         cdef KeyTracker tracker = self.tracker
         cdef StoredContainers stored = tracker.stored
+
+        # If another write handler has called this one, the outer checks cover both.
         if tracker.rules().is_in_write_handler:
             return self.run(node, words)
+
+        # The handler must not see expired keys that are still waiting to be removed.
         expiring = None
         if tracker.is_behind:
             self.store.prepare_for_handler()
             expiring = self.store
+
         stored.words, stored.checker = words, self.checker
         tracker.notes.begin(self.outcome.is_open or stored.keeps_values, expiring)
         tracker.name_handler(self.name)
@@ -48,6 +61,8 @@ cdef class WriteHandler:
                 self.checker.note_kept_changes(error)
             raise
         tracker.leave(outer)
+
+        # A handler may also fail by returning an exception.
         if self.end(result, None) and isinstance(result, BaseException):
             self.checker.check_error(result)
         if not self.has_warned:
@@ -55,14 +70,19 @@ cdef class WriteHandler:
         return result
 
     cdef inline int end(self, object result, object error) except -1:
-        """Returns whether the handler has changed a key, as far as its outcome tells."""
+        """Check and digest the handler's changes, and reset the notes for the next run.
+
+        Returns whether it is known to have changed data. Raises TypeError for an unstorable value.
+        """
         cdef u64 changes = 0
         cdef StoredContainers stored = self.tracker.stored
         cdef dict touched = self.tracker.notes.end()
         cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
         stored.has_written_by_call = has_written
         self.tracker.end_handler()
-        if self.tracker.held_lists:  # first, or they would look shared
+
+        # Drop our own references first, or the check below would take these lists for shared.
+        if self.tracker.held_lists:
             PyDict_Clear(self.tracker.held_lists)
         if self.tracker.notes.dropped_expiries is not None:
             self.check_expiries()
@@ -72,6 +92,7 @@ cdef class WriteHandler:
             keys = self.tracker.notes.unsettled_deadlines
             self.tracker.notes.unsettled_deadlines = None
             self.store.settle_deadlines(keys)
+
         refusal = None
         try:
             if stored.placed or stored.fetched or stored.unsurveyed:
@@ -88,6 +109,8 @@ cdef class WriteHandler:
             PyDict_Clear(stored.lengths)
             if stored.unsurveyed:
                 PyDict_Clear(stored.unsurveyed)
+
+            # The digest comes last, since it must cover the values as they will stay.
             if stored.with_enums:
                 stored.store_enums(self.data)
             if touched:
@@ -99,7 +122,10 @@ cdef class WriteHandler:
         return changes != 0 or has_written
 
     cdef int check_replaced_lists(self) except -1:
-        """Warn of changes to such lists, and drop them, or their records would count as shared."""
+        """Warn if the handler has changed a list after a built-in command had replaced it.
+
+        This also drops those old lists, whose elements would otherwise look shared.
+        """
         for key, (held, elements) in self.tracker.notes.take_replaced_lists().items():
             if PyDict_GetItemWithError(self.data, key) != <PyObject*> held:
                 self.checker.warn_if_changed(held, elements)

@@ -1,15 +1,20 @@
-# Tells three kinds of listeners which keys are touched. Included by _keyspace.pyx.
+# Tells three features of Redis which keys a command has touched. Included by _keyspace.pyx.
 #
-#   blocked clients      `ask` names their keys before an entry, and `take_hits` follows it
-#   WATCH                `watch` names its keys, and its watcher hears of each at once
-#   client-side caches   `see` comes before a command, and `take_seen` returns all its keys
+# A program's handler may use any key, so its arguments do not tell. The keyspace reports instead.
+#
+# - A client that is blocked, as in BLPOP, must try again when its key changes. The server passes
+#   the awaited keys to `ask` before a log entry, and gets the touched ones from `take_hits` after
+#   it.
+# - WATCH must notice a change before the next command runs, so `watch` registers callbacks.
+# - Client-side caches must be invalidated. The server calls `see` before a command, and gets all
+#   the keys that it has touched from `take_seen`.
 #
 # A container that is handed out counts as touched, since its command may change it in place.
 
 
 @cython.final
 cdef class KeyListeners:
-    """Register from the thread that applies the log, whose commands are then all reported.
+    """The listeners of one database. Register them from the thread that applies the log.
 
     A read in another thread may be reported too, so a watcher must check that an entry is running.
     `ask` and `watch` keep the caller's dict, so later changes to it count.
@@ -38,7 +43,7 @@ cdef class KeyListeners:
         return list(hits)
 
     cpdef touch(self, key):
-        """Wake the clients that wait for a key, or for anything else that has a name."""
+        """Record a hit if clients wait for `key`, which need not be a key of the data."""
         if self.asked is not None and key in self.asked:
             PyDict_SetItem(self.hits, key, None)
 
@@ -80,7 +85,7 @@ cdef class KeyListeners:
         return self.watched is not None and key in self.watched
 
     cdef inline int note_write(self, object key, object same) except -1:
-        """`same` is the key's old value if that is set again, and otherwise `_nothing`."""
+        """Report a write. `same` is the value if the key already had it, or else `_nothing`."""
         if self.watches(key):
             if same is _nothing:
                 self.watcher.touched(key)
@@ -108,7 +113,7 @@ cdef class KeyListeners:
         """All these keys are about to go."""
         self.saw_all = True
         self.wake_all()
-        watcher = self.watcher  # it may end its watch meanwhile
+        watcher = self.watcher  # ending the last watch resets the attribute during this loop
         if watcher is not None:
             for key in list(self.watched):
                 is_there = PyDict_Contains(keys, key) if PyDict_Check(keys) else key in keys

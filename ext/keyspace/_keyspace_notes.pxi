@@ -1,4 +1,8 @@
-# Collects what a program's write handler touches, for `WriteHandler`. Included by _keyspace.pyx.
+# Records which keys a program's write handler touches while it runs. Included by _keyspace.pyx.
+#
+# The tracker adds a note at each access. When the handler ends, `WriteHandler` uses the notes to
+# digest its changes, to clean up deadlines, and to warn of likely mistakes. Most runs need few of
+# these collections, so each is None until it is used.
 
 
 @cython.final
@@ -10,15 +14,19 @@ cdef class WriteNotes:
     a replay. The tracker leaves out what `node.call` does, which counts by its words.
     """
 
-    # For the run's outcome, or None if that is not recorded. A key has True if it was assigned a
-    # new value, False after any other change, or else the digest of the container that was fetched.
+    # Says how each key was touched. It is None if neither an outcome nor an undo needs that.
+    #
+    #   True     it was assigned a new value or deadline, and is digested in full
+    #   False    it was changed in another way, such as by `del`
+    #   an int   its container was only fetched, and had this digest, which is compared at the end
     cdef dict touched_keys
-    cdef dict first_digests  # those digests that a later change has replaced there, or None
-    cdef dict unsettled_deadlines  # has the keys of `review_deadline`, in order, or is None
-    cdef set dropped_expiries  # the keys whose deadlines its assignments have removed, or None
+    cdef dict first_digests  # the digests that False has overwritten there, for an undo
+    cdef dict unsettled_deadlines  # keys that got a deadline in the past, or while missing
+    cdef set dropped_expiries  # keys whose deadlines an assignment has removed
     cdef object expiring  # the store, if expired keys were left in it when the run began
+
     # Only levels before `rules.HELD_CONTAINERS` need these two.
-    cdef set long_lists  # the keys whose lists it has got as deques, or None
+    cdef set long_lists  # keys whose lists the handler has got as deques
     cdef dict replaced_lists  # key -> a list that a command has replaced, and its copy; or None
 
     cdef inline int begin(self, bint has_outcome, object expiring) except -1:
@@ -76,7 +84,10 @@ cdef class WriteNotes:
         return self.long_lists is not None and key in self.long_lists
 
     cdef int note_replaced(self, object key, PyObject* old) except -1:
-        """A command's function stores a deque in place of a list, which the handler may hold."""
+        """Remember a list that a built-in command is replacing with a deque.
+
+        The handler may still hold the list. Further changes to it are lost, so we warn of them.
+        """
         if old is NULL or kind_of(old) != &PyList_Type:
             return 0
         held = <list> old

@@ -1,5 +1,9 @@
 # The outcomes of commands that run a program's code or a script. Included by _keyspace.pyx.
 #
+# We trust built-in commands to be deterministic, and by default digest only a sample of them. A
+# user's code may read a clock or the environment. So such commands are *checked*: every run gets a
+# digest, its *outcome*, which is compared between nodes, and again when the log is replayed.
+#
 # Each kind of command is digested where that is cheap and complete:
 #
 #   a machine's write    the items that it commits, which it has collected anyway
@@ -78,11 +82,14 @@ cdef class Outcome:
         self.finish(name, RUNS_HANDLER, digest)
 
     cdef int finish(self, str name, int kind, u64 word) except -1:
+        """Add one command's digest, `word`, to the entry's totals and to `log`."""
+        # Setting the lowest bit keeps a total from being 0, which means "no such commands".
         if kind == RUNS_MACHINE:
             self.machines = mixed(self.machines, word) | 1
         else:
             self.keys = mixed(self.keys, word) | 1
             self.has_handlers |= kind == RUNS_HANDLER
+
         if name is not self.last_name and name != self.last_name:
             if self.log:
                 self.log.append(self.last_word)
@@ -105,7 +112,7 @@ cdef class Outcome:
 cdef class OutcomeHandler:
     """Wraps a write handler, and adds each of its runs to the entry's outcome.
 
-    `call` replaces its function, because Python calls a bound method faster than an object.
+    Use `call` in place of the handler. Python calls a bound method faster than a `__call__`.
     """
 
     cdef str name
@@ -146,10 +153,13 @@ cdef u64 digest_changes(
         found = PyDict_GetItemWithError(data, key)
         if found is NULL:
             now = 1
-        elif before is True and not stored.is_faulty(key, <object> found):  # it may have a cycle
+        elif before is True and not stored.is_faulty(key, <object> found):
+            # A faulty value may contain itself, and so must not be digested without limits.
             now = stored_digest(<object> found, True, WHOLE)
         else:
             now = in_place_digest(<object> found, stored)
+
+        # A container that was only fetched counts if its digest has changed since.
         if before is True or before is False or now != <u64> before:
             total += mixed(safe_digest(key), mixed(now, deadlines.digest_of(key)))
     return total
@@ -177,6 +187,7 @@ cdef u64 named_entries(object value, StoredContainers stored, int level, int lev
     cdef PyObject* entry
     if not levels_left or not PyDict_Check(value):
         return 0
+
     if PyDict_Size(value) > limit_at(level):
         for name in stored.named(value):
             item = value[name]
@@ -185,10 +196,12 @@ cdef u64 named_entries(object value, StoredContainers stored, int level, int lev
                 safe_digest(item) + named_entries(item, stored, 0, levels_left - 1),
             )
         return total
+
+    # This dict is small enough for the ordinary digest, but it may contain large ones.
     while PyDict_Next(value, &at, &key, &entry):
         if not PyDict_Check(<object> entry):
             continue
-        name, item = <object> key, <object> entry  # held, as in `digest_dict`
+        name, item = <object> key, <object> entry  # strong references; see `element_at`
         inner = named_entries(item, stored, level + 1, levels_left - 1)
         if inner:
             total += mixed(safe_digest(name), inner)

@@ -1,7 +1,15 @@
-# Packed storage of wide strings and rarely used collections. Included by _keyspace.pyx.
+# Packs values into their snapshot encoding to save memory. Included by _keyspace.pyx.
 #
-# A packed value is in snapshot encoding (`_entry.packed`), so it must survive that round trip.
-# Types are therefore compared exactly, and an outside reference to any part prevents packing.
+# We pack small collections that have not been used lately, and *wide* strings, for which Python
+# takes two or four bytes per character. Nobody may notice it, so a collection is packed only if
+#
+# - it comes back exactly the same, which a tuple or an instance of a subclass would not;
+# - nothing else refers to it or to a container in it, since a change through that reference would
+#   be lost; and
+# - it is quick to unpack. Its *cost* is its characters plus `ELEMENT_COST` for each element.
+#
+# This file also has the dict views that unpack values for a loop. `FORM_...` says how each of our
+# value types holds its elements (_keyspace_digest.pxi).
 
 include "packed_cost.pxi"
 
@@ -47,6 +55,7 @@ def know_long(kind, /):
 def packed_list(list items not None, /):
     """Pack a block of a long list. Returns the list itself if it would not round-trip."""
     cdef Py_ssize_t cost = sizes.packed_cost_max
+    # Starting at the greatest depth refuses any nested container.
     return _pack(0, items) if can_pack_all(<PyObject*> items, NESTED_PACKED_MAX, &cost) else items
 
 
@@ -69,11 +78,13 @@ cdef object unpack(object packed, bint keeps_raw=False):
     kind = _kinds.get(code)
     if kind is None:
         return plain
+
     form = _forms[kind]
     if form == FORM_DEQUE:
         return kind(plain)
     if form == FORM_TREE:  # a hash whose fields expire
         return kind.of_flat(plain)
+
     value = kind.__new__(kind)
     if form == FORM_ITEMS:  # of a set, whose members are all different
         value.places = {member: at for at, member in enumerate(<list> plain)}
@@ -96,6 +107,7 @@ cdef object packed_plain(int code, object plain):
         return None
     if not can_pack_all(<PyObject*> plain, 0, &cost):
         return None
+
     if kind is not None and _forms[kind] == FORM_SCORES:
         if len(plain) % 2:
             return None
@@ -115,6 +127,7 @@ cdef object packed_text(object text):
     cdef Py_ssize_t nbytes = size
     cdef const unsigned short* narrow = <const unsigned short*> PyUnicode_DATA(text)
     if PyUnicode_KIND(text) == 2:
+        # Count its UTF-8 bytes. A surrogate (top bits 0x1B) escapes one byte, and counts as two.
         for at in range(size):
             nbytes += (narrow[at] >= 0x80) + (narrow[at] >= 0x800 and (narrow[at] >> 11) != 0x1B)
         if nbytes >= 2 * size + WIDE_HEAD_BYTES:
@@ -138,10 +151,13 @@ cdef object packed_alone(object value):
     form = _forms.get(kind)
     if form is None:
         return _pack(code, value) if can_pack_all(<PyObject*> value, 0, &cost) else None
+
     if len(value) <= sizes.packed_cost_max // ELEMENT_COST:
         plain = plain_of(value, form)
         if plain is not None and can_pack_all(<PyObject*> plain, NESTED_PACKED_MAX, &cost):
             return _pack(code, plain)
+
+    # A list that cannot be packed whole can become a long list, which packs it in blocks.
     if form == FORM_DEQUE and sizes.idle_long_list_min <= len(value) <= sizes.long_list_min:
         return _long_kind(value)
     return None
@@ -153,6 +169,8 @@ cdef list plain_of(object value, int form):
         return list_of(value)
     if form == FORM_TREE:
         return value.flat()
+
+    # An unshared part has two references: its owner's, and our variable.
     if form == FORM_ITEMS:
         items, places = value.items, value.places
         return items if refs_of(<PyObject*> items) == 2 == refs_of(<PyObject*> places) else None
@@ -206,7 +224,7 @@ cdef bint can_pack_all(PyObject* held, int depth, Py_ssize_t* cost) except -1:
 
 
 cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
-    """Show the garbage collector everything in a keyspace except its entries.
+    """Show the garbage collector a keyspace's tracker, deadlines and warm keys, but no entries.
 
     No value refers back to the keyspace, so no cycle runs through them. This saves a full
     collection from walking millions of keys.

@@ -1,7 +1,10 @@
-# Raw texts in the data; see _raw_text.pyx. Included by _keyspace.pyx.
+# Keeps raw texts out of a program's sight. Included by _keyspace.pyx.
 #
-# They are the values of a hash or the elements of a list, never anything deeper. A raw string is
-# stored as a packed one, and a stream stores all of its words as bytes.
+# A raw text is a long binary string that we leave undecoded to save memory (_raw_text.pyx).
+# Built-in commands can work with one, but a program expects a str.
+#
+# In the data, raw texts are only the values of a hash or the elements of a list, never anything
+# deeper. A key's own string is packed instead, and a stream stores all of its words as bytes.
 #
 # Before a program gets a container, `expose` decodes its raw texts in place. While the program
 # holds it, built-in commands add no new ones (`takes_raw`). A large container also stays like that
@@ -16,11 +19,11 @@ cdef enum:
     EXPOSED_KEYS_MAX = 65536
     WARNED_BYTES = 8 << 20  # of raw texts that were decoded for programs
 
-cdef Py_ssize_t* _raw_count = raw_counter()
+cdef Py_ssize_t* _raw_count = raw_counter()  # points at the number of raw texts that exist
 # Another thread may expose a list while the log is applied. Unlike a method call, the slot cannot
 # start a garbage collection, during which that list could change.
 cdef SetItem _deque_set = <SetItem> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_ass_item)
-cdef bint _has_exposed = False  # until then, no reference to a container is a program's
+cdef bint _has_exposed = False  # whether the program has ever fetched a container
 cdef Py_ssize_t _decoded_bytes = 0  # by `counted_str`, in this process
 
 
@@ -29,16 +32,19 @@ cdef inline bint is_raw(PyObject* value) noexcept:
 
 
 cdef inline int expose(Keyspace data, object key, object value) except -1:
-    """Prepare the value at `key` for a program."""
+    """Decode the raw texts in a value, in place, before a program gets it."""
     global _has_exposed
     if not data.keeps_raw or is_scalar(<PyObject*> value):
         return 0
     _has_exposed = True
     if not _raw_count[0] or key in data.exposed:
         return 0
+
     cdef Py_ssize_t before = _decoded_bytes
     if decode_container(value) > sizes.raw_search_elements_max:
         mark_exposed(data, key, value)
+
+    # The decoded strings take more memory, so warn once there are many.
     if _decoded_bytes > before:
         data.exposed_bytes += _decoded_bytes - before
         if data.exposed_bytes > WARNED_BYTES and data.on_exposed is not None:
@@ -47,6 +53,7 @@ cdef inline int expose(Keyspace data, object key, object value) except -1:
 
 
 cdef int mark_exposed(Keyspace data, object key, object value) except -1:
+    """Remember that a container has no raw texts. That only saves time, so it may be forgotten."""
     if data.tracker.is_applying and data.tracker.is_other_thread():
         return 0  # a command may be between `takes_raw` and its change
     if len(data.exposed) >= EXPOSED_KEYS_MAX:  # deleted keys stay in it
@@ -115,7 +122,7 @@ cdef int adapt_words(Keyspace data, object key, object words) except -1:
 
 
 cdef object packed_raw(RawText text):
-    """A raw text as a stored string."""
+    """Copy a raw text's bytes into a packed string, behind a msgpack header."""
     cdef int at, header = 3 if text.size <= 0xFFFF else 5
     if text.size <= 0xFF:
         return _pack(_codes[str], text)
@@ -151,15 +158,19 @@ cdef u64 raw_digest(RawText text, int level) except? 0:
 
 
 cdef u64 digest_of_ends(RawText text) except? 0:
-    """Like `digest_span`, but it decodes little more than the characters that count."""
+    """The digest that a long raw text would have as a str, for which only its ends are decoded."""
     cdef Py_ssize_t count = END_BYTES // text.width
     cdef Py_ssize_t size = count
     cdef str head = "", tail = ""
+
     # A cut through a character leaves up to three wrong ones there.
     while min(len(head), len(tail)) < count + 3:
         size = min(size + size // 4, text.size)
         head = word_text(text.data, size)
         tail = word_text(text.data + text.size - size, size)
+
+    # A str is digested as it lies in memory, where its widest character sets the size of all. That
+    # one may be in the middle, so we append one as wide, beyond the bytes that are digested.
     widest = "\xff" if text.width == 1 else "\uffff" if text.width == 2 else "\U0010ffff"
     ends = "".join([head[:count], tail[len(tail) - count:], widest])
     cdef u64 state = mixed(IS_TEXT * 8 + text.width, <u64> (text.length * text.width))

@@ -2,8 +2,10 @@
 #
 # The keyspace can refuse `data["a"] = 1`, but does not see `data["a"].append(1)`. So such code gets
 # copies of containers, and an error afterwards if it has changed one. Within a command, a key
-# always gives the same copy. A read gets the stored containers of a large value, and
-# its changes to those are not undone.
+# always gives the same copy.
+#
+# Copying a large value for each read would be too slow. So a read gets the stored containers of
+# such a value, and its changes to those are not undone.
 #
 # The caller holds the data lock, and calls `end` on the copies even if the code raises.
 
@@ -16,9 +18,9 @@ cdef enum:
 cdef class ReadCopies:
     """The copies that the running read handler has got. Only small values are copied."""
 
-    cdef object copier  # copies what is no plain container
+    cdef object copier  # copies anything but a plain list, dict or tuple
     cdef dict by_key
-    cdef set hidden_keys  # that `check_ttl` has found expired, or None
+    cdef set hidden_keys  # keys that `node.check_ttl` has found expired, or None
 
     def __cinit__(self):
         self.by_key = {}
@@ -30,7 +32,8 @@ cdef class ReadCopies:
         copy = copy_of(list_of(value) if is_short_list(value) else value, &left, self.copier)
         if PyDict_Size(self.by_key) < sizes.digested_keys_max:
             self.by_key[key] = copy
-            # `items()` has digested the original, and a copy lacks the deadlines of its fields.
+            # `data.items()` may have digested the original already. A copy of another type has
+            # another digest, which must not be mistaken for a change.
             if type(copy) is not type(value):
                 digest.note_copy(key, copy)
         return copy
@@ -47,7 +50,10 @@ cdef class ReadCopies:
 @cython.final
 @cython.internal
 cdef class MachineCopies:
-    """The copies that a machine's running write has got. All are whole, and all are checked."""
+    """The copies that a machine's write has got from `node.data`, which it must not change.
+
+    Unlike a read's copies, they are complete, and are compared after every run.
+    """
 
     cdef object copier
     cdef dict by_key  # key -> its copy, and the digest of that
@@ -97,7 +103,7 @@ cdef class ReadHandler:
 
     In-place changes are reported in the first run, and then in every 16th.
 
-    `call` replaces its function, because Python calls a bound method faster than an object.
+    Use `call` in place of the handler. Python calls a bound method faster than a `__call__`.
     """
 
     cdef object run
@@ -105,7 +111,7 @@ cdef class ReadHandler:
     cdef Keyspace data
     cdef object name
     cdef unsigned long long runs
-    cdef bint has_warned  # of its answer
+    cdef bint has_warned  # of a True inside its answer
 
     def __init__(self, run, KeyTracker tracker not None, Keyspace data, copier, name=None, /):
         self.name = name
@@ -120,6 +126,7 @@ cdef class ReadHandler:
         cdef KeyTracker tracker = self.tracker
         if tracker.digest.is_on or tracker.rules().is_read:  # inside another handler
             return self.run(node, words)
+
         cdef bint is_outermost = tracker.handler is None
         if self.runs % CHECK_EVERY == 0:
             tracker.digest.begin()
@@ -127,6 +134,7 @@ cdef class ReadHandler:
         cdef Runner outer = tracker.enter(tracker.rules().in_read)
         if is_outermost:
             tracker.name_handler(self.name)
+
         try:
             answer = self.run(node, words)
             if is_outermost and self.name is not None and not self.has_warned:

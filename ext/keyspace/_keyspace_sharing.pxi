@@ -4,6 +4,9 @@
 # not on a node that has loaded a snapshot since. A part with a single reference is certainly not
 # shared, and any other is copied. Nodes may differ in the copies that they make, say because a
 # thread holds a part, but their data are equal afterwards.
+#
+# There are two passes. `survey` only reads, and reports whether a container has shared parts,
+# members of enums or unstorable values. If some are shared, `separate` replaces them with copies.
 
 
 cdef extern from "Python.h":  # for borrowed references; a survey runs after many commands
@@ -35,6 +38,7 @@ cdef Survey survey(object container, Py_ssize_t values_max, Py_ssize_t length_ma
 
 
 cdef inline bint may_enter(Survey* found, Py_ssize_t length, int depth) noexcept:
+    """Charge a container's length to the survey's budget, and return whether to look inside."""
     if depth >= NESTED_MAX:
         found.has_unstorable = True
         return False
@@ -51,7 +55,7 @@ cdef int survey_container(object container, int depth, Survey* found) except -1:
         survey_items(<PyObject*> container, 1, depth, found)
     elif isinstance(container, deque):  # sets and streams hold no lists or dicts
         items = list_of(container)
-        survey_items(<PyObject*> items, 2, depth, found)
+        survey_items(<PyObject*> items, 2, depth, found)  # both the deque and `items` refer to each
     return 0
 
 
@@ -95,7 +99,7 @@ cdef int survey_key(object key, Survey* found) except -1:
 cdef inline int survey_item(
     PyObject* item, Py_ssize_t references, int depth, Survey* found
 ) except -1:
-    """An item that is not shared has that many `references`."""
+    """Survey one element. It counts as shared if it has more than `references` references."""
     cdef PyTypeObject* kind = kind_of(item)
     if kind == &PyUnicode_Type or kind == &PyFloat_Type or kind == &PyBool_Type:
         return 0
@@ -114,10 +118,13 @@ cdef inline int survey_item(
 
 
 cdef int survey_other(object value, bint has_others, int depth, Survey* found) except -1:
+    """Survey an element of a less common type. `has_others` says that it has other references."""
     if is_tagged_scalar(value):
         return 0
     cdef int kind = category(value)
     if kind == CONTAINER:
+        # A tuple of scalars cannot change, so sharing it is harmless. A nested hash whose fields
+        # expire is always copied, since a snapshot would drop those deadlines too.
         if has_others or has_field_ttls(value):
             found.has_shared |= type(value) is not tuple or has_container(value)
         survey_container(value, depth + 1, found)
@@ -129,7 +136,10 @@ cdef int survey_other(object value, bint has_others, int depth, Survey* found) e
 
 
 cdef bint is_held_elsewhere(PyObject* value, Py_ssize_t references, list ignored_ids) except -1:
-    """Whether a value has more than these references, and one for each of `ignored_ids`."""
+    """Whether a value has more references than the caller can account for.
+
+    Those are `references`, plus one for each time that its id is in `ignored_ids`.
+    """
     cdef Py_ssize_t others = refs_of(value) - references
     return others > 0 and others > ignored_ids.count(<size_t> value)
 
@@ -150,13 +160,14 @@ cdef int separate(
 cdef int separate_parts(
     Keyspace data, object container, StoredContainers stored, list ignored_ids, object copier
 ) except -1:
-    cdef Py_ssize_t references = 2  # its place, and `part`
+    cdef Py_ssize_t references = 2  # the container's, and the variable `part`
     if not isinstance(container, (dict, list, deque)):
         return 0
     parts = container
     if stored is None and isinstance(container, deque):  # whose middle is slow to reach
         parts = list(container)
         references += 1
+
     for place in subscripts_of(parts) if stored is None else stored.chosen(parts):
         part = parts[place]
         if is_scalar(<PyObject*> part) or type(part) is bool or is_tagged_scalar(part):

@@ -1,7 +1,10 @@
-# Keeps a handler inside one slot, in a cluster of several groups. Included by _keyspace.pyx.
+# Keeps a handler inside one hash slot, in a sharded cluster. Included by _keyspace.pyx.
 #
-# Any key of another slot is refused, even if this group has it or nobody does. Otherwise a handler
-# would work until that slot moves.
+# As in Redis Cluster, each key belongs to a slot, and each slot to one Raft *group*. A command is
+# routed by its declared keys, but its handler could then use any key of `node.data`.
+#
+# We refuse every key of another slot, even if this group has that slot too. Otherwise the handler
+# would work only until one of the slots moves.
 
 from pyraft_fast._native._routing import slot_of as _slot_of
 from pyraft_fast.errors import CrossSlot as _CrossSlot
@@ -17,7 +20,11 @@ cdef class SlotGuard:
     cdef object on_change
 
     def begin(self, slot, on_change, /):
-        """Unless it is None, `on_change(key)` is called for each key that may be changed."""
+        """Confine this thread to `slot`.
+
+        Unless it is None, `on_change(key)` is called for each key that may be changed. That tells a
+        running move of the slot which keys to copy again.
+        """
         self.slot = slot
         self.on_change = on_change
         self.thread = PyThread_get_thread_ident()
@@ -56,7 +63,7 @@ cdef class SlotGuard:
         return 0
 
     cdef inline int change(self, object key) except -1:
-        """A key is set or removed, or its container is handed out."""
+        """Check a key that is set or removed, or whose container is handed out."""
         if self.applies():
             self.check_changed(key)
         return 0
@@ -68,6 +75,7 @@ cdef class SlotGuard:
         return 0
 
     cdef int walk(self) except -1:
+        """Raise CrossSlot if a confined handler is about to use all keys."""
         if self.applies():
             raise _CrossSlot(
                 "with several groups, a handler cannot walk, count or clear all keys: keep the "

@@ -2,6 +2,9 @@
 #
 # A value must survive a snapshot unchanged, or a node would have different data after a restart. So
 # types are compared exactly: an instance of a subclass would lose its class.
+#
+# Tagged scalars and members of enums are allowed only from certain levels on. So `category` calls
+# them UNSTORABLE, and callers that accept them test for them next.
 
 cdef extern from "Python.h":
     PyTypeObject PyUnicode_Type, PyLong_Type, PyFloat_Type, PyBytes_Type
@@ -17,7 +20,7 @@ cdef extern from "escaped_utf8.h":
 include "collector.pxi"
 include "reference_counts.pxi"
 
-cdef enum:  # what a value is
+cdef enum:  # the results of `category`
     UNSTORABLE  # cannot be stored
     SCALAR  # storable and immutable
     CONTAINER  # a container, storable if its contents are
@@ -26,7 +29,10 @@ cdef object _dict_reversed = dict.__reversed__
 
 
 cdef bint round_trips(object text) except -1:
-    """Whether a str survives encoding; see `escaped_round_trips`."""
+    """Whether a str is the same after it has been encoded and decoded.
+
+    Only one with surrogates can fail. We use those to escape bytes that are not valid UTF-8.
+    """
     cdef Py_ssize_t at
     cdef int kind = PyUnicode_KIND(text)
     cdef const unsigned short* narrow = <const unsigned short*> PyUnicode_DATA(text)
@@ -56,14 +62,16 @@ cdef int category(object value) except -1:
         )
     if value is True or value is False or type(value) is RawText:
         return SCALAR
+
     form = _forms.get(type(value))
-    if form is None or (form == FORM_ITEMS and type(value.items) is not list):  # or a reply
+    # `SetReply` has the form of a set, but is only for replies. Its `items` are not a list.
+    if form is None or (form == FORM_ITEMS and type(value.items) is not list):
         return UNSTORABLE
     return CONTAINER
 
 
 cdef bint is_key(object key, int depth=0) except -1:
-    """Whether a stored dict may have this key, which must still be found after a snapshot."""
+    """Whether a stored dict may have this key. NaN would not be found again after a snapshot."""
     if type(key) is tuple:
         for part in <tuple> key:
             if depth >= NESTED_MAX or not is_key(part, depth + 1):
@@ -124,18 +132,18 @@ cdef inline bint is_scalar(PyObject* value) noexcept:
 
 
 cdef inline bint is_latin1(PyObject* value) noexcept:
-    """Whether a value is a narrow str: the common case, and always valid as key or value."""
+    """Whether a value is a str of one-byte characters, which is always a valid key or value."""
     return kind_of(value) == &PyUnicode_Type and PyUnicode_KIND(<object> value) == 1
 
 
 cdef bint is_number(str word) except -1:
-    """Whether a word may be the text of an int that is a key."""
+    """Whether a word such as "42" may stand for an int key of a dict."""
     cdef Py_ssize_t size = PyUnicode_GET_LENGTH(word)
     return 0 < size < 20 and u"0" <= word[0] <= u"9" and word.isdecimal()
 
 
 cdef bint has_container(object held) except -1:
-    """Whether a dict, list or tuple holds anything but plain values."""
+    """Whether a dict, list or tuple has a value for which `is_scalar` is false."""
     cdef PyObject* key
     cdef PyObject* item
     cdef Py_ssize_t at = 0
@@ -158,6 +166,7 @@ cdef object subscripts_of(object held):
 cdef object copy_of(object value, Py_ssize_t* left, object other):
     """Deep-copy a value until the budget `left` runs out. Raw texts are decoded.
 
+    `left` counts elements. Parts beyond it are not copied, and stay shared with the original.
     `other(value)` copies anything that is not a plain container or scalar.
     """
     cdef PyTypeObject* kind = Py_TYPE(value)
@@ -172,6 +181,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         left[0] -= len(value) if category(value) == CONTAINER else 1
         if left[0] < 0:
             return value
+
     Py_EnterRecursiveCall(b" while a value is copied")
     try:
         if kind == &PyDict_Type:

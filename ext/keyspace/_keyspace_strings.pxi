@@ -100,12 +100,16 @@ cdef StringView view_of(Keyspace data, object key):
 
 
 cdef bint pack_unshared(Keyspace data, object key) except -1:
-    """Make a long string a packed value that only the keyspace refers to; False for others."""
+    """Prepare a string for a change in place: pack it, so that only the keyspace refers to it.
+
+    Returns False, and changes nothing, if the value is not a long string that can be packed.
+    """
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found is NULL or data.warm_max < 0 or type(key) is not str:
         return False
     if header_size(found) and refs_of(found) == 1:
         return (<packed_value*> found).size >= sizes.patched_string_bytes_min
+
     value = unpack(<object> found) if header_size(found) else <object> found
     is_string = type(value) is str or type(value) is bytes
     if not is_string or len(value) < sizes.patched_string_bytes_min:
@@ -125,6 +129,7 @@ cdef packed_value* enlarged(Keyspace data, object key, size_t size) except NULL:
     cdef size_t step = 1
     while step * 16 <= size:
         step *= 2
+
     add_ref(old)
     data.put(key, None)  # the dict must not point at a block that moves
     moved = <PyObject*> PyObject_Realloc(old, sizeof(packed_value) + (size | (step - 1)))
@@ -145,6 +150,7 @@ cdef int patch_packed(
     cdef Py_ssize_t old_size = held.size - old_header
     cdef Py_ssize_t size = max(old_size, offset + PyBytes_GET_SIZE(patch))
     cdef int header = 3 if size <= 0xFFFF else 5
+
     if size > old_size:
         held = enlarged(data, key, header + size)
         if header != old_header:
@@ -152,6 +158,8 @@ cdef int patch_packed(
         memset(held.data + header + old_size, 0, size - old_size)
         held.size = header + size
     memcpy(held.data + header + offset, PyBytes_AS_STRING(patch), PyBytes_GET_SIZE(patch))
+
+    # Rewrite the msgpack header: the type, and then the length in big-endian order.
     if as_text:
         held.data[0] = STR_16 if header == 3 else STR_32
     else:
@@ -175,6 +183,7 @@ cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
             view = StringView(value)
         except UnicodeEncodeError:  # a lone surrogate; such a str is never packed
             return safe_digest(value, level)
+        # The tag is that of a one-byte str, so ASCII has the same digest whether packed or not.
         return digest_span(
             view.data, view.size, IS_BYTES if kind is bytes else IS_TEXT * 8 + 1, level
         )

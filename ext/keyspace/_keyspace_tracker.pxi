@@ -69,14 +69,14 @@ cdef class KeyTracker:
 
     # While a node runs, only its serving thread may change the data, and only in a command.
     cdef unsigned long owner  # that thread, or 0
-    cdef object is_in_programs  # tells whether it runs a task or callback of the program
-    cdef public bint is_applying  # an entry or a snapshot, which saves that call
+    cdef object is_in_programs  # returns whether that thread is in a program's task or callback
+    cdef public bint is_applying  # it applies an entry or a snapshot, so there is no need to ask
 
     # The plain handler that is running.
     cdef readonly object handler  # its name, or None
-    cdef readonly u64 handler_calls  # tells one long call from many short ones
+    cdef readonly u64 handler_calls  # counts runs, to tell one long call from many short ones
     cdef object calls  # runs its `node.call`s, or None before the first
-    cdef dict held_lists  # by id: those that it has fetched or assigned, in any database
+    cdef dict held_lists  # the lists that it has fetched or assigned in any database, by id
 
     # The parts, each of which has a file of its own.
     cdef readonly SlotGuard guard  # keeps a handler in its slot
@@ -110,14 +110,17 @@ cdef class KeyTracker:
         self.held_lists = other.held_lists
 
     def reserve(self, is_in_programs, /):
-        """Let only this thread change the data, or with None, all threads again."""
+        """Let only this thread change the data, and only while `is_in_programs()` is false.
+
+        None lifts that restriction.
+        """
         self.owner = 0 if is_in_programs is None else PyThread_get_thread_ident()
         self.is_in_programs = is_in_programs
 
     # The state
 
     cdef inline Runner enter(self, Runner runner) noexcept:
-        """Returns the state to pass to `leave`."""
+        """Note whose code this thread runs from now on. Returns the state to pass to `leave`."""
         cdef Runner outer = self.runner
         self.runner = runner
         self.thread = PyThread_get_thread_ident()
@@ -150,7 +153,10 @@ cdef class KeyTracker:
         self.machine_copies.begin(copier)
 
     def end_machine_write(self, /):
-        """Raises RuntimeError if a copy was changed. After an interruption, it may be repeated."""
+        """End a machine's write. Raises RuntimeError if it has changed a copy.
+
+        It is safe to call this again if it was interrupted.
+        """
         if self.runner == MACHINE_WRITE:
             self.leave(self.before_machine)
         self.machine_copies.end()
@@ -196,10 +202,13 @@ cdef class KeyTracker:
         return self.stored.tracks_holds and self.in_write_handler()
 
     cdef inline int hold(self, object value) except -1:
-        """A write handler has this value in a variable, and may keep it there until it returns.
+        """Assume that the write handler keeps this list in a variable until it returns.
 
-        Reference counts could tell when it lets go. But they differ between nodes, and the form of
-        a list is part of its digest. Our reference also keeps the list from being packed.
+        Until then, no command may replace it with a deque, or the handler's further changes would
+        be lost. Our reference also keeps it from being packed.
+
+        Reference counts could tell when the handler lets go. But they differ between nodes, and all
+        nodes must choose alike, because a list and a deque have different digests.
         """
         if not self.stored.tracks_holds or type(value) is dict:
             return 0
@@ -235,7 +244,7 @@ cdef class KeyTracker:
             self.notes.note_unsettled_deadline(key)
 
     def drop_expired(self, store, key, /):
-        """Take an expired key from the running handler's sight, as pyraft's `check_ttl` does."""
+        """Make an expired key vanish for `node.check_ttl`: a write removes it, a read hides it."""
         if self.runner_here() == WRITE_HANDLER:
             store.drop_due(key)
         elif self.runner_here() == READ_HANDLER:
@@ -249,7 +258,7 @@ cdef class KeyTracker:
         return self.runner_here() == READ_HANDLER and key in self.read_copies.hidden_keys
 
     def expire_all(self, /):
-        """The same for all keys. Raises CrossSlot in a group."""
+        """Call this before a handler walks all deadlines. Raises CrossSlot with several groups."""
         self.use_all_keys()
 
     cdef inline int expire(self, object key) except -1:
@@ -260,8 +269,9 @@ cdef class KeyTracker:
     cdef int remove_expired(self, object key) except -1:
         """Remove a key if it has expired, or with `_nothing` all that have.
 
-        The keys that this handler has ended itself stay. We get here only after a backlog of
-        expired keys, and the handler must see the same with and without one.
+        We get here only if the store has a backlog of expired keys. Without one, a key to which
+        this handler has given a past deadline stays until the handler returns. A backlog must not
+        change what the handler sees, so such keys are spared here too.
         """
         spared = self.notes.unsettled_deadlines or ()
         cdef Runner outer = self.enter(BUILT_IN_CODE)  # that is no change by the handler
@@ -317,7 +327,7 @@ cdef class KeyTracker:
         return self.in_write_handler() or self.digest.applies() or self.listeners.applies()
 
     cdef inline bint is_unobserved(self) noexcept:
-        """Whether neither the digest nor a listener does."""
+        """Whether changes need not be reported to the digest or to any listener."""
         return not self.digest.is_on and self.listeners.is_idle()
 
     cdef inline bint needs_value(self, object key) except -1:
@@ -356,14 +366,16 @@ cdef class KeyTracker:
         return 0
 
     cdef int note_fetch_of_all(self, Keyspace data) except -1:
-        """A loop may get any value."""
+        """Report that `values()` or `items()` may hand out any container."""
         if self.tracks_holds():  # each value is reported when the loop reaches it
             return 0
+
         self.listeners.note_fetch_of_all()
         if self.listeners.watched is not None:
             for key in list(self.listeners.watched):
                 if PyDict_Contains(data, key):
                     self.note_fetch(key, data.live(key))
+
         if not (self.digest.is_on or self.rules().is_in_write_handler):
             return 0
         if PyDict_Size(data) > sizes.walked_keys_max:

@@ -1,5 +1,12 @@
 # Reads and changes a packed collection without unpacking it. Included by _keyspace.pyx.
 #
+# Unpacking a hash for one HGET would create an object for every field. A *view* works on the
+# msgpack bytes instead. Those are a header and a row of *entries*, at which a `Cursor` points:
+#
+#     list, set    array header | text | text | ...
+#     hash         map header   | field value | field value | ...
+#     sorted set   array header | member score | member score | ...
+#
 # A view has the methods that the commands use on the unpacked type, so one handler serves both. It
 # scans the bytes for each call, as Redis does with a listpack. A change copies them into a new
 # packed value, which equals what packing the changed collection would give.
@@ -214,14 +221,17 @@ cdef class PackedView:
     cdef unsigned char* splice(
         self, Cursor start, Cursor stop, Py_ssize_t gap_bytes, Py_ssize_t added
     ) except NULL:
-        """Move on to a copy with a gap in place of `start` to `stop`, and `added` more entries.
+        """Switch to a copy in which a gap of `gap_bytes` replaces the bytes from `start` to `stop`.
 
+        `added` is the change in the number of entries, and may be negative.
         Returns the gap, which the caller fills before it calls `save`. Old cursors become invalid.
         """
         cdef bint is_map = self.layout == TWO_TEXTS
+        # The header counts a hash's entry once, but a member and its score as two elements.
         cdef Py_ssize_t length = (self.count + added) << (self.layout == TEXT_AND_SCORE)
         cdef Py_ssize_t header = 1 if length < 16 else 3
         cdef Py_ssize_t before = start - self.first, behind = self.end - stop
+
         packed = packed_blank(_packed_kind, self.code, header + before + gap_bytes + behind)
         cdef unsigned char* at = (<packed_value*> packed).data
         if header == 1:
@@ -229,6 +239,7 @@ cdef class PackedView:
         else:
             at[0], at[1], at[2] = MAP_16 if is_map else ARRAY_16, length >> 8, length & 0xFF
         at += header
+
         if before:
             memcpy(at, self.first, before)
         if behind:
@@ -442,6 +453,7 @@ cdef class PackedSortedSet(PackedView):
         return self.place_of(score, NULL, above)
 
     def place_of_key(self, str key not None, bint above, /):
+        """The rank of a lexical bound, among the members that have the lowest score."""
         data = key.encode("latin-1")
         cdef Text text = Text(<Cursor> PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
         return self.place_of(score_at(after_text(self.first)), &text, above) if self.count else 0
@@ -529,6 +541,7 @@ cdef Py_ssize_t attach(PackedView view, object packed) noexcept:
     view.count = length >> (view.layout == TEXT_AND_SCORE)
     if view.layout == TEXT_AND_SCORE:
         return length  # packing has checked the types
+
     length <<= view.layout == TWO_TEXTS
     for _ in range(length):
         at = after_text(at)
@@ -553,13 +566,17 @@ cdef PackedView open_view(
         elements = attach(view, packed)
         if elements < 0:
             return None
+
+    # A large and busy value is better unpacked, but we keep no statistics per key. Instead, all
+    # views add their work to one counter, and the value that makes it overflow is unpacked. That is
+    # most likely one that causes much of the work. This also bounds the work of one command.
     count = PySequence_Fast_GET_SIZE(words)
     data.scanned += (VIEW_COST + elements + count) * max(count - 2, 1)
     if data.scanned > sizes.view_elements_max:
-        # Unpacking now most likely hits a large and busy value, for which scanning costs the most.
-        # It also bounds one command's work.
         data.scanned = 0
         return None
+
+    # Any word after the name and the key may be stored, and the result must still be packable.
     cost = (view.end - view.first) + ELEMENT_COST * elements
     for at in range(2, count):
         word = <PyObject*> PySequence_Fast_GET_ITEM(words, at)
@@ -574,5 +591,6 @@ cdef PackedView open_view(
             return None
     if is_write and cost > sizes.packed_cost_max:
         return None
+
     view.data, view.key, view.is_new = data, key, packed is None
     return view

@@ -4,12 +4,22 @@
 # a list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
 # Assignments are checked as they happen. In-place changes are checked when the handler ends.
 #
+# A handler that changes one record of a million must not pay for all. So there are three checks:
+#
+#   1. The quick check, `can_store`, sees all of a new value, but only the likeliest entries of a
+#      fetched one. For `PRICE tea 100`, those are the entry "tea" and the newest entry.
+#   2. If that has left anything out, a *survey* looks at the rest at once, provided that the value
+#      is a *record*: one with at most a few thousand parts (_keyspace_sharing.pxi).
+#   3. A larger value gets a *full check* in a later log entry (`_commands.state.full_checks`).
+#
 # This is the fast path for valid values. `_commands.state.value_check` explains errors, and
 # restores old values.
 
 cdef enum:
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
-    REVISITS_MAX = 1 << 17  # visits to shared containers; nested ones multiply when they are copied
+    # Repeating `x = [x, x]` 50 times makes 50 lists, whose copy would have 2**50. So a value is
+    # refused once we have come back to its shared containers this often.
+    REVISITS_MAX = 1 << 17
     UNCHECKED_MAX = 100_000  # keys of one database that wait for a full check
 
 
@@ -53,44 +63,40 @@ cdef inline bint is_stored_as_is(object value) except -1:
 
 @cython.final
 cdef class StoredContainers:
-    """The containers that one command of a program has stored or fetched.
+    """Checks the containers that one run of a write handler has stored or fetched.
 
-    A fetched container may be large and have changed in one spot. So if it has more than a few
-    entries, we descend only into the newest one and those that the command's words name. One that
-    has grown by an eighth, as after `update`, is checked in full, which costs no more than growing.
-
-    Whatever that leaves out is surveyed next, if the container is no larger than a record.
-    `_commands.state.full_checks` covers larger ones, and what the digest leaves out.
+    The keyspace calls `put`, `fetch` and `take` while the handler runs, and `WriteHandler` calls
+    `end` afterwards. `faulty` and `unchecked` last from one run to the next.
     """
 
-    cdef dict placed  # key -> whether its container is new, and needs a full check
+    cdef dict placed  # assigned key -> whether its container is new, and must be visited whole
     cdef dict fetched  # key -> the old contents of its container; see `back_up`
     cdef dict lengths  # key -> the old length of that container
     cdef object taken  # the last container that was popped
     cdef readonly object words
-    cdef object checker
-    cdef object handler  # its name
+    cdef object checker  # the handler's `ValueChecker`, or None if we only test a value
+    cdef object handler  # the handler's name
     cdef Py_ssize_t revisits  # visits that count against REVISITS_MAX
     cdef set shared_ids  # of the shared containers visited so far, or None
     cdef bint is_shared  # a container appears to be shared
     cdef bint is_partial  # a container is too large for `can_store` or a digest to see all of it
-    cdef bint takes_enums  # without a checker to ask
+    cdef bint takes_enums  # whether members of enums are allowed, if there is no checker
     cdef bint has_enums  # `can_store` has accepted a member of an enum
     cdef dict with_enums  # key -> whether all of its container was visited
     cdef dict unsurveyed  # has the keys whose containers were visited only in part, or not at all
-    cdef list used_keys  # all that the handler has used, until they are searched for a warning
+    cdef list used_keys  # the placed and fetched keys, for `warn_if_stored_twice`
     cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
 
-    # What `_commands.state.undo` asks about. They are set only while a handler's run is checked.
+    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_commands.state.undo`.
     cdef dict touched_keys
     cdef dict first_digests
     cdef bint has_written_by_call
 
     # The store sets these by its level; see `_commands.state.rules`.
-    cdef public bint surveys
-    cdef public bint keeps_values
-    cdef public bint takes_scalars
-    cdef public bint tracks_holds
+    cdef public bint surveys  # SEPARATE_PARTS
+    cdef public bint keeps_values  # KEPT_VALUES
+    cdef public bint takes_scalars  # TAGGED_SCALARS
+    cdef public bint tracks_holds  # HELD_CONTAINERS
 
     cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
 
@@ -107,6 +113,7 @@ cdef class StoredContainers:
         cdef int kind = SCALAR if is_latin1(<PyObject*> value) else category(value)
         if kind == SCALAR and (is_latin1(<PyObject*> key) or is_top_key(key)):
             return value
+
         if kind == CONTAINER and is_top_key(key):
             old = PyDict_GetItemWithError(data, key)
             if old == <PyObject*> value:
@@ -114,6 +121,8 @@ cdef class StoredContainers:
                 return value
             if has_field_ttls(value):
                 value = self.without_field_ttls(value)
+
+            # In `data[new] = data.pop(old)`, the container only moves, and need not be walked now.
             is_new = value is not self.taken
             if self.surveys:  # older levels go on counting from the last value
                 self.reset_revisits()
@@ -123,6 +132,7 @@ cdef class StoredContainers:
                 if self.faulty and is_new:
                     self.faulty.discard(key)
                 return value
+
         if kind == UNSTORABLE and is_top_key(key) and self.allows_scalar(value):
             return value
         if kind == UNSTORABLE and is_top_key(key) and is_enum(value) and self.accept_enum():
@@ -130,7 +140,10 @@ cdef class StoredContainers:
         return self.checker.settle(key, value)
 
     cdef object without_field_ttls(self, object fields):
-        """A hash for another key. One that the handler has popped stays the object it holds."""
+        """Return a hash without its fields' deadlines, for a handler that assigns it to a key.
+
+        A hash that the handler has just popped is changed in place, since it may go on using it.
+        """
         if self.tracks_holds and fields is self.taken:
             fields.persist(fields)
             return fields
@@ -166,7 +179,7 @@ cdef class StoredContainers:
         if is_scalar(<PyObject*> value) or key in self.fetched or key in self.placed:
             return 0
         if category(value) == CONTAINER:  # older releases may have stored other values
-            self.is_faulty(key, value)  # if it has been mended, a new mistake is reported again
+            self.is_faulty(key, value)  # forgets a mended key, so that a new fault is reported
             self.fetched[key] = None if is_large_deque(value) else self.back_up(contents_of(value))
             if Py_TYPE(value) == &PyDict_Type or Py_TYPE(value) == &PyList_Type:
                 self.lengths[key] = len(value)
@@ -186,7 +199,11 @@ cdef class StoredContainers:
         return True
 
     cdef bint has_grown(self, Keyspace data, object key, Py_ssize_t size) except -1:
-        """Whether a fetched dict or list has more new entries than `chosen` would find."""
+        """Whether a fetched dict or list has grown by an eighth from `size`, as after `update`.
+
+        `chosen` would miss most new entries, so it is then checked whole. That takes time in
+        proportion to what the handler has added.
+        """
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or (kind_of(found) != &PyDict_Type and kind_of(found) != &PyList_Type):
             return False
@@ -194,7 +211,11 @@ cdef class StoredContainers:
         return len(<object> found) > length_max and self.checker.checks_growth()
 
     cdef object back_up(self, object held):
-        """A backup copy of a container. For a large dict it is partial, and wrapped in a tuple."""
+        """Copy what an undo may need of a container. Returns None for a large list.
+
+        Only the `chosen` entries are copied deeply. A large dict's backup has no others, and is
+        wrapped in a tuple to mark it as partial.
+        """
         cdef Py_ssize_t left = sizes.saved_entries_max
         cdef bint is_small = len(held) <= sizes.saved_entries_max
         if PyDict_Check(held):
@@ -210,7 +231,11 @@ cdef class StoredContainers:
         return copy if is_small else (copy,)
 
     cpdef object chosen(self, object held):
-        """The keys or indexes of the entries to descend into."""
+        """The keys or indexes of the entries that the handler has most likely changed.
+
+        Those are all of a small container, both ends of a list, and a dict's newest entry together
+        with those that the command's words name.
+        """
         cdef Py_ssize_t size = len(held)
         if size <= sizes.visited_entries_max:
             return subscripts_of(held)
@@ -233,25 +258,33 @@ cdef class StoredContainers:
         return names
 
     cdef bint can_store(self, object value, int depth, bint whole) except -1:
-        """Whether a container's contents can be stored: all if `whole`, or else the chosen."""
+        """Whether a container can be stored, judging by all entries if `whole`, or else by some.
+
+        On the way, this sets `is_shared`, `is_partial` and `has_enums`.
+        """
         cdef bint sees_ends = not whole and is_large_deque(value)
         cdef object held = ends_of(value, 2) if sees_ends else contents_of(value)  # see `chosen`
-        cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
+        # The references to an unshared entry: the container's, `one`, and `held` if that is a copy.
+        cdef Py_ssize_t holders = 2 + (held is not value)
         cdef Py_ssize_t size = len(value) if sees_ends else len(held)
         cdef bint is_large = not whole and size > sizes.saved_entries_max
         cdef int kind
         if held is value and not is_large and form_of(value) == FORM_BLOCKS:
             held = list(value)
+
         if depth >= NESTED_MAX or self.revisits > REVISITS_MAX:
             return False
         if size > sizes.saved_entries_max or depth >= LEVELS or size > limit_at(depth):
             self.is_partial = True
         if held is not value and not is_large and has_tagged_scores(value):
             return False
+
+        # Check the types of all direct entries. If none is a container, that settles it.
         if not is_large:
             kind = self.worst_category(held)
             if kind != CONTAINER:
                 return kind == SCALAR
+
         if size > sizes.visited_entries_max:
             self.is_partial = True
         for name in subscripts_of(held) if whole else self.chosen(held):
@@ -330,6 +363,7 @@ cdef class StoredContainers:
         for key, size in self.lengths.items():
             if self.has_grown(data, key, size):
                 self.placed[key] = True
+
         for key, is_new in self.placed.items():
             found = self.classify(data, key, True, is_new)
             if found == UNSTORABLE:
@@ -342,12 +376,14 @@ cdef class StoredContainers:
                 wrong = appended(wrong, key)
             elif found == CONTAINER:
                 shared = appended(shared, key)
+
         try:
             if wrong is not None:
                 self.checker.refuse(wrong, self.fetched)
         except TypeError:
             if not self.surveys:  # older levels stop here
                 raise
+            # The write fails, but its other changes stay, and still need their checks.
             for key in wrong:
                 self.check_at_end(key)
             self.check_the_rest(data, shared, result, error)
@@ -360,10 +396,12 @@ cdef class StoredContainers:
         if shared is None and not self.unsurveyed:
             return 0
         self.used_keys = [*self.placed, *self.fetched]
+
         # Backups and the variables in a traceback would distort the counts of references.
         PyDict_Clear(self.fetched)
         if error is not None:
             self.checker.release_frames(error)
+
         for key in shared or ():
             ignored_ids = self.temporary_ids(result)
             value = PyDict_GetItemWithError(data, key)
@@ -374,6 +412,7 @@ cdef class StoredContainers:
             else:
                 chooser = None if self.placed.get(key) else self
                 separate(data, key, chooser, ignored_ids, self.checker.copy)
+
         refusal = ""
         for key in self.unsurveyed:
             reason = self.survey_record(data, key, result)
@@ -385,7 +424,8 @@ cdef class StoredContainers:
     cdef int warn_if_stored_twice(self, Keyspace data) except -1:
         """Warn if the handler has put one list or dict into two places. Call it before any copy.
 
-        In a small record our copy hides that mistake. In a large one it comes a second too late.
+        In a small value, our immediate copy hides that mistake. Once the value is large, the copy
+        waits for the full check, and a change in between reaches both places.
         """
         cdef Py_ssize_t values_left
         cdef PyObject* value
@@ -402,14 +442,18 @@ cdef class StoredContainers:
         return 0
 
     cdef list temporary_ids(self, object result):
-        """An id for each reference that ends with the command."""
+        """The ids of the command's result and words, whose references do not count as sharing."""
         return [<size_t> <void*> result, *map(id, self.words)]
 
     cdef str survey_record(self, Keyspace data, object key, object result):
-        """Check all of a container, now or later. Returns why the write has failed, or ""."""
+        """Survey a container, or queue a full check if it is too large.
+
+        Returns the write's error message, or "" if there is none.
+        """
         cdef PyObject* value = PyDict_GetItemWithError(data, key)
         if value == NULL or category(<object> value) != CONTAINER:  # a packed value needs no check
             return ""
+
         cdef Survey found = survey(<object> value, sizes.record_values_max, sizes.record_length_max)
         reason = ""
         if found.has_unstorable and found.values_left >= 0:
@@ -418,6 +462,7 @@ cdef class StoredContainers:
         if found.values_left < 0 or is_left_unstorable:
             self.check_later(key)
             return reason
+
         if found.has_shared:
             separate(data, key, None, self.temporary_ids(result), self.checker.copy)
         if found.has_enums:
@@ -425,16 +470,21 @@ cdef class StoredContainers:
         return reason
 
     cdef int check_at_end(self, object key) except -1:
+        """Have this key surveyed when the handler ends."""
         if self.surveys:
             self.unsurveyed[key] = None
         return 0
 
     def follow_key(self, old, StoredContainers target not None, new, /):
-        """A command has moved a value, perhaps to another database. Its checks go with it."""
+        """Move a key's pending checks along with its value, as after RENAME.
+
+        `target` belongs to the database of the key `new`, and may be this object.
+        """
         if old in self.faulty:
             target.faulty.add(new)
         if self.tracks_holds and target is self and (old in self.fetched or old in self.placed):
             self.placed[new] = bool(self.placed.get(old))
+
         handlers = self.unchecked.pop(old, None)
         if old in self.fetched or old in self.placed or old in self.unsurveyed:
             handlers = {self.checker.handler, *(handlers or ())}
@@ -500,12 +550,14 @@ cdef class StoredContainers:
         # A bool gets this far. Older levels fail on it below, and their logs must replay alike.
         if self.keeps_values and category(<object> found) != CONTAINER:
             return SCALAR
+
         self.reset_revisits()
         self.is_shared = is_placed and refs_of(found) > 1
         self.is_partial = self.has_enums = False
         if not self.can_store(<object> found, 0, is_new):
             self.check_later(key)
             return UNSTORABLE
+
         if self.is_partial and (not is_new or key in self.fetched):
             self.check_later(key)
         if self.is_partial and not is_new:
@@ -515,6 +567,7 @@ cdef class StoredContainers:
         return CONTAINER if self.is_shared else SCALAR
 
     cdef int check_later(self, object key) except -1:
+        """Queue a key for a full check, and note this handler as one that may have changed it."""
         cdef PyObject* handlers = PyDict_GetItemWithError(self.unchecked, key)
         if handlers != NULL:
             (<set> handlers).add(self.handler)
@@ -523,7 +576,10 @@ cdef class StoredContainers:
         return 0
 
     cdef int store_enums(self, Keyspace data) except -1:
-        """Replace the members that `end` has found. It has copied what the program still holds."""
+        """Replace the members of enums that `end` has found by their values.
+
+        This must follow `end`, which copies shared parts, or it could change the program's objects.
+        """
         while self.with_enums:
             key, is_whole = self.with_enums.popitem()
             replace_enums(data, key, None if is_whole else self)
