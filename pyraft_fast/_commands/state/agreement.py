@@ -105,7 +105,9 @@ class HandlerVersion(NamedTuple):
             return self.source == other.source
         if self.reach and other.reach:
             return self.reach == other.reach
-        return self.code == other.code or not self.code * other.code
+        if self.code and other.code:
+            return self.code == other.code
+        return True
 
 
 Lacking: TypeAlias = tuple[str, ...]  # the nodes that cause a command to be refused

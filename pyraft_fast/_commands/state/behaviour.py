@@ -25,9 +25,10 @@ from pyraft_fast.errors import CommandError
 class Behaviour:
     """The behaviour at current levels. It has no state; `Store.agree` chooses it by the level."""
 
-    # In this order: a str is digested by its UTF-8 bytes; a built-in command's in-place changes are
-    # digested; handlers and scripts have outcomes; programs get a `list` instead of a deque.
-    digests_bytes = digests_updates = records_outcomes = has_plain_lists = True
+    digests_bytes = True  # a str is digested by its UTF-8 bytes
+    digests_updates = True  # digests cover the changes that built-in commands make in place
+    records_outcomes = True  # every run of a handler or script is digested
+    has_plain_lists = True  # programs get a short list as a `list`, not as a deque
     guards_handlers = True  # handlers' values are checked, and their requests return copies
     watches_writes = True  # any write of a key ends its watches, and nothing else does
     computes_writes = True  # one node runs a machine's write, and the log carries its changes
@@ -43,7 +44,9 @@ class Behaviour:
 
         Since the sign is taken, a time before 1970 becomes 0, which has passed as well.
         """
-        return 0 if ms < 0 else -ms if is_date else ms
+        if ms < 0:
+            return 0
+        return -ms if is_date else ms
 
     def check_database(self, number: Hashable) -> None:
         """Raise CommandError if a command may not write to this database."""

@@ -181,10 +181,9 @@ class Databases(Generic[StoreT]):
             return run(store)
 
         part = _Part(name_in(name, number), lambda node, words: run(store))
-        changed: T = DigestedCommand(part, store.tracker, store.data, store.deadlines).function(
-            None, None
-        )
-        return changed
+        command = DigestedCommand(part, store.tracker, store.data, store.deadlines)
+        result: T = command.function(None, None)
+        return result
 
     def exchange(self, one: int, other: int) -> None:
         """Swap the keys of two databases. The calls of `change` nest, so that both are digested."""

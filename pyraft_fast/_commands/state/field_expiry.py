@@ -119,27 +119,27 @@ class FieldExpiry:
         """How many fields have expired that the log has not removed yet."""
         return value.field_deadlines.count_due(*self._clocks())
 
-    def is_over(self, value: ExpiringHash) -> bool:
+    def are_all_due(self, value: ExpiringHash) -> bool:
         """Whether all fields have expired, and with them the key."""
         if not value or len(value.field_deadlines) < len(value):
             return False
         return value.field_deadlines.are_all_due(*self._clocks())
 
-    def is_key_over(self, key: Hashable) -> bool:
-        """Like `is_over`. A hash that is packed stays so, and is read only if it has due fields."""
+    def are_all_due_at(self, key: Hashable) -> bool:
+        """Like `are_all_due`, by key. A packed hash is read only if it may have due fields."""
         for index in self._indexes:
             earliest = index.peek(key)
             if earliest is not None and self._store.is_due(earliest):
-                return self.is_over(self._store.data.get_unpacked(key))
+                return self.are_all_due(self._store.data.get_unpacked(key))
         return False
 
-    def keys_over(self) -> list[Hashable]:
+    def expired_hashes(self) -> list[Hashable]:
         """The keys whose fields have all expired, but that the log has not removed yet."""
         keys: set[Any] = set()
         for index in self._indexes:
             keys.update(index.due_keys(*self._clocks(), sys.maxsize) or ())
         kind = self._store.data.kind
-        return [key for key in keys if kind(key) is ExpiringHash and self.is_key_over(key)]
+        return [key for key in keys if kind(key) is ExpiringHash and self.are_all_due_at(key)]
 
     def visible(self, value: ExpiringHash, fields: Iterable[Any] | None = None) -> dict[Any, Any]:
         """Return the hash as a read should see it, without its expired fields.

@@ -55,13 +55,13 @@ class Footprint:
 
     def used_bytes(self) -> int:
         """The bytes that count against maxmemory: all memory in use beyond that at startup."""
-        return self._account(self._measure())
+        return self._record_usage(self._measure())
 
-    def _account(self, total_bytes: int) -> int:
+    def _record_usage(self, total_bytes: int) -> int:
         """Convert a measurement to the bytes that count against maxmemory, and update the peak."""
         # While a hash table is resized, it exists twice. That must not cause evictions.
-        passing_bytes = self._store.databases.growth_bytes()
-        used = max(total_bytes - self._baseline_bytes - passing_bytes, USED_BYTES_MIN)
+        resizing_bytes = self._store.databases.growth_bytes()
+        used = max(total_bytes - self._baseline_bytes - resizing_bytes, USED_BYTES_MIN)
         self._peak_bytes = max(self._peak_bytes, used)
         return used
 
@@ -84,7 +84,7 @@ class Footprint:
 
         slack = resident_bytes()[1] - total
         self._slack_bytes = min(self._slack_bytes, slack)
-        worthwhile = max(SLACK_BYTES_MIN, SLACK_SHARE_MIN * self._account(total))
+        worthwhile = max(SLACK_BYTES_MIN, SLACK_SHARE_MIN * self._record_usage(total))
         return slack - self._slack_bytes > worthwhile
 
     def info(self) -> dict[str, float]:

@@ -31,8 +31,10 @@ def prune_value(
     """
     if outer and id(value) in outer:
         return False
-    if is_storable(value) or depth == NESTED_MAX:
-        return depth < NESTED_MAX
+    if depth >= NESTED_MAX:
+        return False
+    if is_storable(value):
+        return True
 
     outer = None if outer is None else (*outer, id(value))
     if isinstance(value, dict):
@@ -62,8 +64,10 @@ def with_texts(value: object, outer: tuple[int, ...] = ()) -> object:
     """
     if storable_with_enums(value):
         return value
-    if type(value) not in PRUNABLE or id(value) in outer or len(outer) + 1 >= NESTED_MAX:
-        return "..." if id(value) in outer else _text_of(value)
+    if id(value) in outer:
+        return "..."
+    if type(value) not in PRUNABLE or len(outer) + 1 >= NESTED_MAX:
+        return _text_of(value)
 
     outer = (*outer, id(value))
     if isinstance(value, ExpiringHash):

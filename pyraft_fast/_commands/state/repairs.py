@@ -72,7 +72,9 @@ class Declaration(NamedTuple):
         """The entry. Older releases can read one that has no suspects and no sides."""
         if self.sides:
             return [REPAIR, *self]
-        return [REPAIR, *(self[:-1] if self.suspects else self[:-2])]
+        if self.suspects:
+            return [REPAIR, *self[:-1]]
+        return [REPAIR, *self[:-2]]
 
 
 class RepairedDatabases(NamedDatabases, Protocol):
@@ -121,9 +123,9 @@ class Repairs:
         self._put(RECORD, "last", declaration.text)
 
         culprit, level = declaration.culprit, self._databases.enter(0).level
-        has_chance = declaration.is_majority and level >= rules.RECURRING_DIFFERENCES
+        gets_second_chance = declaration.is_majority and level >= rules.RECURRING_DIFFERENCES
         is_unattributed = culprit == FULL_CHECK  # it cannot tell which handler is to blame
-        if is_unattributed or (culprit and has_chance and not self.is_suspect(culprit)):
+        if is_unattributed or (culprit and gets_second_chance and not self.is_suspect(culprit)):
             self._suspect(culprit)
         elif culprit:
             self._suspend(culprit, declaration.sides)

@@ -101,16 +101,16 @@ class _CachedIndex:
 class Scans:
     """A cache of indexes for running scans. Any of them can be dropped at any time."""
 
-    __slots__ = ("_generation", "_kept", "_store")
+    __slots__ = ("_generation", "_indexes", "_store")
 
     def __init__(self, store: ScannedDatabase) -> None:
         self._store = store
-        self._kept: dict[Any, _CachedIndex] = {}  # by key, least recently used first
+        self._indexes: dict[Any, _CachedIndex] = {}  # by key, least recently used first
         self._generation = -1  # of the keyspace, at the last `repeatable_keys`
 
     def clear(self) -> None:
         """Drop all indexes."""
-        self._kept.clear()
+        self._indexes.clear()
 
     def keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
         """Return the next cursor (0 when done) and about `count` keys, starting at `cursor`."""
@@ -123,7 +123,7 @@ class Scans:
         # test for that can miss a change, so we rebuild it.
         if self._generation != data.generation:
             self._generation = data.generation
-            self._kept.pop(_KEYSPACE, None)
+            self._indexes.pop(_KEYSPACE, None)
 
         order = self._order(_KEYSPACE)
         order.read(data, sys.maxsize)
@@ -144,15 +144,15 @@ class Scans:
 
     def second_passed(self) -> None:
         """Drop indexes that are unused or whose collection is gone."""
-        for name, kept in list(self._kept.items()):
+        for name, kept in list(self._indexes.items()):
             kept.idle_seconds += 1
             if kept.idle_seconds > KEPT_SECONDS or self._source(name) is None:
-                del self._kept[name]
+                del self._indexes[name]
 
-    def _read_on(self) -> bool:
+    def _continue_indexing(self) -> bool:
         """A background job: continue building the most recently requested index."""
-        for name in reversed(self._kept):
-            order, source = self._kept[name].order, self._source(name)
+        for name in reversed(self._indexes):
+            order, source = self._indexes[name].order, self._source(name)
             if source is not None and not order.complete:
                 order.read(source, thresholds.scan_step_keys)
                 return True
@@ -166,11 +166,11 @@ class Scans:
 
     def _order(self, name: Hashable) -> HashOrder:
         """Get or create an index, and mark it as the most recently used."""
-        kept = self._kept.pop(name, None) or _CachedIndex()
+        kept = self._indexes.pop(name, None) or _CachedIndex()
         kept.idle_seconds = 0
-        self._kept[name] = kept
-        if len(self._kept) > ORDERS_MAX:
-            del self._kept[next(iter(self._kept))]
+        self._indexes[name] = kept
+        if len(self._indexes) > ORDERS_MAX:
+            del self._indexes[next(iter(self._indexes))]
         return kept.order
 
     def _step(
@@ -185,25 +185,28 @@ class Scans:
             count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
 
         order = self._order(name)
-        go_on = self._store.behaviour.scan_step(self._store, self._go_on)
+        next_page = self._store.behaviour.scan_step(self._store, self._next_page)
         page: tuple[int, Sequence[Any]] | None = None
         while page is None:
-            is_read = order.read(source, thresholds.scan_step_keys)
-            if not is_read:
-                self._store.background_jobs.add(self._read_on)
-            page = go_on(order, source, is_read, cursor, count)
+            is_indexed = order.read(source, thresholds.scan_step_keys)
+            if not is_indexed:
+                self._store.background_jobs.add(self._continue_indexing)
+            page = next_page(order, source, is_indexed, cursor, count)
         return page
 
-    def _go_on(
-        self, order: HashOrder, source: dict[Any, Any], is_read: bool, cursor: int, count: int
+    def _next_page(
+        self, order: HashOrder, source: dict[Any, Any], is_indexed: bool, cursor: int, count: int
     ) -> tuple[int, Sequence[Any]] | None:
         """Return the next cursor and a page, or None if the index is stale and must be rebuilt."""
         serial, start = divmod(cursor, HASHES)
-        is_own = serial == order.serial
-        if is_own or not (is_read or 0 < cursor < HASHES):
-            seen, keys = order.early(source, start if is_own else 0)
-            return EARLY_END if is_read else order.serial * HASHES + seen, keys
+        is_from_this_build = serial == order.serial
+        is_hash = 0 < cursor < HASHES
+        starts_during_build = not is_indexed and not is_hash
+        if is_from_this_build or starts_during_build:
+            seen, keys = order.early(source, start if is_from_this_build else 0)
+            next_cursor = EARLY_END if is_indexed else order.serial * HASHES + seen
+            return next_cursor, keys
 
-        if not is_read:
+        if not is_indexed:
             return cursor, ()
         return order.page(source, 0 if serial else start, count)

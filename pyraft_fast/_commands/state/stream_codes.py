@@ -33,11 +33,11 @@ STEP_PENDING: Final = 512  # pending entries to load between pauses
 ThawedT = TypeVar("ThawedT")
 
 
-def _halves(entry_id: int) -> tuple[int, int]:
+def _split_id(entry_id: int) -> tuple[int, int]:
     return entry_id >> SEQUENCE_BITS, entry_id & SEQUENCE_MAX
 
 
-def _whole(ms: int, sequence: int) -> int:
+def _join_id(ms: int, sequence: int) -> int:
     return ms << SEQUENCE_BITS | sequence
 
 
@@ -48,7 +48,7 @@ def freeze_stream(value: Stream) -> list[Any]:
 
 def freeze_head(value: Stream) -> list[Any]:
     """The plain form without the entries: `[state, groups]`."""
-    ids = chain(_halves(value.last_id), _halves(value.deleted_id))
+    ids = chain(_split_id(value.last_id), _split_id(value.deleted_id))
     state = [*ids, value.added, value.free_entries, value.free_bytes, value.trail]
     groups = [_freeze_group(name, group) for name, group in value.groups.items()]
     return [state, groups]
@@ -67,12 +67,17 @@ def _freeze_group(name: str, group: ConsumerGroup) -> list[object]:
     for entry_id in group.pending.between(0):
         known = group.deliveries[entry_id]
         place = places[known.consumer.name]
-        pending += (*_halves(entry_id), place, known.time_ms, known.count)
+        pending += (*_split_id(entry_id), place, known.time_ms, known.count)
+
     consumers = [
         part for consumer in group.consumers.values() for part in (consumer.name, consumer.seen_ms)
     ]
+    plain: list[object] = [name, *_split_id(group.last_id), group.read, consumers, pending]
+
     active = [consumer.active_ms for consumer in group.consumers.values()]
-    return [name, *_halves(group.last_id), group.read, consumers, pending, *[active] * any(active)]
+    if any(active):
+        plain.append(active)
+    return plain
 
 
 def shift_times(plain: list[Any], ms: int) -> None:
@@ -95,7 +100,7 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
     value = Stream()
     state, groups = (unpackb(part) if type(part) is bytes else part for part in plain[:2])
     ms, sequence, deleted_ms, deleted_sequence = state[:4]
-    value.last_id, value.deleted_id = _whole(ms, sequence), _whole(deleted_ms, deleted_sequence)
+    value.last_id, value.deleted_id = _join_id(ms, sequence), _join_id(deleted_ms, deleted_sequence)
     value.added, value.free_entries, value.free_bytes, value.trail = state[4:]
 
     for block in plain[2:]:
@@ -103,7 +108,7 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
         yield
 
     for name, ms, sequence, read, consumers, pending, *rest in groups:
-        group = value.groups[name] = ConsumerGroup(_whole(ms, sequence), read)
+        group = value.groups[name] = ConsumerGroup(_join_id(ms, sequence), read)
         yield from _thaw_group(group, consumers, pending)
         for active in rest:
             for consumer, time_ms in zip(group.consumers.values(), active, strict=True):
@@ -118,7 +123,7 @@ def _thaw_group(
     group.consumers = {consumer.name: consumer for consumer in consumers}
     for at in range(0, len(pending), 5):
         ms, sequence, place, time_ms, count = pending[at : at + 5]
-        group.deliver(_whole(ms, sequence), consumers[place], time_ms, count)
+        group.deliver(_join_id(ms, sequence), consumers[place], time_ms, count)
         if at % (5 * STEP_PENDING) == 0:
             yield
 

@@ -61,7 +61,7 @@ def cost_of(keys: Iterable[Key]) -> int:
     return sum(len(key) + KEY_BYTES for key in keys)
 
 
-def held_by(value: Any) -> Any:
+def copy_contents(value: Any) -> Any:
     """Copy a container's contents, to find out later whether it has changed in place.
 
     Returns None if it is too large, or if `==` could miss a change, as from 1 to 1.0 or inside a
@@ -71,7 +71,7 @@ def held_by(value: Any) -> Any:
     if kind is Stream:
         return value.items  # a short summary, which differs after every change
     if kind is ExpiringHash and len(value) <= thresholds.watched_elements_max:
-        fields = held_by(dict(value))
+        fields = copy_contents(dict(value))
         return None if fields is None else [fields, dict(value.field_deadlines.items())]
     if kind not in _COMPARED or len(value) > thresholds.watched_elements_max:
         return None
@@ -103,7 +103,7 @@ class Watches:
     def add(self, watch: Watch, keys: Collection[Key], is_new: bool) -> None:
         """Add keys to a watch. A watch that is neither new nor known stays broken."""
         for key in keys:
-            self._settle(key)  # earlier changes must not break this watch
+            self._break_stale(key)  # earlier changes must not break this watch
         if is_new or watch in self._keys:
             self._add(watch, keys)
 
@@ -174,16 +174,16 @@ class Watches:
     def fetched(self, key: Key, value: object) -> None:
         """Called by `KeyListeners` when a command fetches a container, which it may change."""
         if self.counts():
-            held = held_by(value)
+            held = copy_contents(value)
             if held is None or self._before.setdefault(key, held) != held:
                 self.touched(key)
 
     def put_back(self, key: Key, value: object) -> None:
         """Called by `KeyListeners` when a key is assigned the object that it already holds."""
-        if key not in self._before or held_by(value) != self._before[key]:
+        if key not in self._before or copy_contents(value) != self._before[key]:
             self.touched(key)
 
-    def _settle(self, key: Key) -> None:
+    def _break_stale(self, key: Key) -> None:
         """Break the existing watches on a key if it has expired or changed in place."""
         if key in self._store.deadlines:
             self._store.drop_due(key)
@@ -196,7 +196,7 @@ class Watches:
     def _has_changed(self, key: Key) -> bool:
         """Whether a container has changed in place since a command last fetched it."""
         before = self._before.get(key)
-        return before is not None and held_by(self._store.data.get_unpacked(key)) != before
+        return before is not None and copy_contents(self._store.data.get_unpacked(key)) != before
 
     # Snapshots
 
@@ -207,8 +207,11 @@ class Watches:
 
     def dump(self) -> list[tuple[Watch, list[Key]]]:
         """Every intact watch with its keys, oldest first. Changes nothing."""
-        whole = [key for key in self._keys.items() if not any(map(self._has_changed, key[1]))]
-        return [(watch, list(keys)) for watch, keys in whole]
+        return [
+            (watch, list(keys))
+            for watch, keys in self._keys.items()
+            if not any(map(self._has_changed, keys))
+        ]
 
     def load(self, watch: Any, keys: Any) -> None:
         """Load one item from `dump`. Raises StorageError if it is malformed."""
