@@ -92,7 +92,7 @@ TRANSACTIONS: Final[list[Bug]] = [
     bug(
         "exec-behind-a-change",
         "a change in place does not break a watch",
-        ("_commands.state.watches:Watches.is_whole", "self._compare(key)", "pass"),
+        ("_commands.state.watches:Watches.is_intact", "self._compare(key)", "pass"),
         # Built-in writes end a watch themselves. `test_watches.py` covers a program's handlers.
         kinds=("transactions",),
     ),

@@ -44,7 +44,7 @@ def pick_keys(context: Context, elements: dict[Any, Any], count: int) -> list[An
     Finding a key by its rank takes a pass over the dict once a key has been deleted. A read that
     runs on this node alone does not have to match the others, so it skips that pass.
     """
-    if abs(count) <= ARGC_MAX and not context.store.watches.counts():
+    if abs(count) <= ARGC_MAX and not context.store.watches.runs_replicated():
         drawn = draw_keys(elements, abs(count), count < 0, context.random.random)
         if drawn is not None:
             return drawn

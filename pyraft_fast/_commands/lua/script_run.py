@@ -21,7 +21,7 @@ from pyraft_fast._commands.lua.engine import ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast._commands.spec import READ, CommandSpec, level_of
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.selection import run_apart, select
+from pyraft_fast._commands.state.selection import run_in_other_database, select
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, ONE_KEY, Keys
 from pyraft_fast._commands.words import (
@@ -154,7 +154,7 @@ class ScriptRun(ReplyJournal):
         if self._is_moving and command.is_write:
             function = functools.partial(self._gate.router.run_write, command.name, function)
         if self._context is not self._own and self._may_write:
-            reply: Any = run_apart(self._context, function, words)
+            reply: Any = run_in_other_database(self._context, function, words)
         else:
             reply = function(self._context, words)
         if command.changes_data:

@@ -50,7 +50,7 @@ def select(node: Any, word: object) -> Any:
     return inside(node, node.store.databases.find(word))
 
 
-def run_apart(node: Context, function: Callable[..., object], words: Words) -> object:
+def run_in_other_database(node: Context, function: Callable[..., object], words: Words) -> object:
     """Run a script's command in a database other than the one the script started in.
 
     The script's digest covers only the latter, so the command gets one of its own.

@@ -85,7 +85,7 @@ def copy_contents(value: Any) -> Any:
 class Watches:
     """The watches of all nodes' clients. Loop thread only."""
 
-    __slots__ = ("_before", "_by_key", "_keys", "_size", "_store", "counts", "execute")
+    __slots__ = ("_before", "_by_key", "_keys", "_size", "_store", "execute", "runs_replicated")
 
     def __init__(self, store: Database, watched: dict[Key, Any]) -> None:
         self._store = store
@@ -94,7 +94,7 @@ class Watches:
         self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
         self._size = 0
         # Whether the current command runs on every node.
-        self.counts: Callable[[], bool] = lambda: True
+        self.runs_replicated: Callable[[], bool] = lambda: True
         self.execute: Callable[[Any, Words], Any] | None = None  # the handler for EXEC
 
     def __contains__(self, watch: Watch) -> bool:
@@ -127,7 +127,7 @@ class Watches:
         self._size += cost_of(new)
         self._store.tracker.listeners.watch(self._by_key, self)
 
-    def is_whole(self, watch: Watch) -> bool:
+    def is_intact(self, watch: Watch) -> bool:
         """Whether none of a watch's keys has changed or expired since it began.
 
         This must not remove expired keys. A node that has already dropped the watch would not look
@@ -173,7 +173,7 @@ class Watches:
 
     def fetched(self, key: Key, value: object) -> None:
         """Called by `KeyListeners` when a command fetches a container, which it may change."""
-        if self.counts():
+        if self.runs_replicated():
             held = copy_contents(value)
             if held is None or self._before.setdefault(key, held) != held:
                 self.touched(key)

@@ -41,7 +41,7 @@ class ClientWatches:
         self._databases = front.host.store.databases
         watches = front.host.store.watches
         watches.execute = self._execute
-        watches.counts = self._shard.runs_replicated
+        watches.runs_replicated = self._shard.runs_replicated
         self.by_client: dict[Connection, WatchEntry] = {}
         self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
@@ -124,7 +124,7 @@ class ClientWatches:
         watch, (slot, is_watched) = Watch(*name[:3]), name[3:] or (None, True)
         transaction = self._waiting.pop(watch, None)
         known = [self._databases.enter(number).watches for number in databases or (0,)]
-        is_whole = all(watches.is_whole(watch) for watches in known)
+        is_whole = all(watches.is_intact(watch) for watches in known)
         for watches in known:
             watches.end(watch)
         if slot is not None:

@@ -179,7 +179,7 @@ def test_a_plain_read_draws_fields_evenly_without_a_pass(
 ) -> None:
     node.data["h"] = {str(at): "v" for at in range(3000)}
     node.run("hdel", "h", *map(str, range(1000, 2000)))
-    node.store.watches.counts = lambda: False
+    node.store.watches.runs_replicated = lambda: False
     monkeypatch.setattr(picks, "keys_at", None)
     draws = [node.run("hrandfield", "h", "30") for _ in range(100)]
     assert all(len(set(fields)) == 30 for fields in draws)

@@ -159,7 +159,7 @@ def test_a_broken_watch_changes_no_data(node: FakeNode) -> None:
     assert watch in node.store.watches  # until it is checked; a snapshot leaves it out
     for one in (node, other):
         one.store.now_ms += 2000  # within an entry
-        assert not one.store.watches.is_whole(watch)
+        assert not one.store.watches.is_intact(watch)
     assert list(node.data) == list(other.data) == ["l", "k"]
 
 
