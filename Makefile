@@ -13,7 +13,7 @@ CORES = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 # A compiled module inlines the constants that it imports, so any source can change the build.
 SOURCES := setup.py pyproject.toml $(wildcard ext/*.* ext/*/*.*) $(shell find pyraft_fast -name '*.py' -o -name '*.pxd')
 
-.PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix test-arm check-macos sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -84,6 +84,20 @@ endef
 test-posix:
 	$(call copy-tree,build/posix)
 	CC=clang PYRAFT_FAST_POSIX=1 PYRAFT_FAST_OBJECTS=$(CURDIR)/build/objects $(MAKE) -C build/posix test VENV=.venv
+
+## Some tests of ext/, and a cluster of three, on arm64 under qemu. Needs Debian.
+ARM = $(CURDIR)/build/arm
+ARM_TESTS ?= $(patsubst %,tests/unit/native/test_%.py,entry_record lua rdb)
+ARM_PYTHON = env -u PYTHONDONTWRITEBYTECODE PATH="$(ARM)/bin:$$PATH" python
+test-arm: $(VENV)/.ready-test
+	$(call copy-tree,build/arm/tree)
+	tools/arm.sh $(BIN)/python build/arm
+	cd build/arm/tree && $(ARM_PYTHON) -m pytest $(ARM_TESTS) $(ARGS)
+	$(ARM_PYTHON) tools/smoke_test.py
+
+## Compile every module for a Mac with Apple silicon, on Linux. Needs micromamba.
+check-macos: $(VENV)/.ready-test
+	tools/macos.sh $(BIN)/python build/macos
 
 ## The tests of ext/, the fuzzers and loaded clusters under gcc's ASan and UBSan. Any report fails it.
 SANITIZED_TESTS ?= tests/unit/native tests/e2e/test_redis_benchmark.py tests/e2e/test_crash_rounds.py
