@@ -41,7 +41,7 @@ cdef class MachineWritePipeline:
     cpdef dict errors_of(self, entry_id)
     @cython.locals(entry=PendingEntry)
     cpdef bint entries_applied(self, state_id) except -1
-    cdef long long _distance(self, batch_id) except? -1
+    cdef Py_ssize_t _distance(self, batch_id) except? -1
     cdef bint _is_done(self, PendingEntry entry) except -1
-    @cython.locals(earlier=PendingEntry, distance=cython.longlong)
+    @cython.locals(earlier=PendingEntry, distance=Py_ssize_t)
     cdef bint _follows_in_order(self, PendingEntry entry) except -1
