@@ -60,7 +60,6 @@ nav:
       - indexes.md
       - timers.md
       - calls.md
-      - programs.md
       - web.md
       - background.md
       - ready.md
@@ -71,6 +70,7 @@ nav:
       - migrations.md
       - zookeeper.md
   - Operate:
+      - deploy-app.md
       - production.md
       - operations.md
       - sizing.md
@@ -87,7 +87,6 @@ nav:
       - commands.md
       - settings.md
       - limits.md
-      - redis-differences.md
       - edge-cases.md
       - performance.md
       - CHANGELOG.md

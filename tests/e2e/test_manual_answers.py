@@ -1,0 +1,62 @@
+"""Short recipes from the manual do what their pages say."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast import Index, Machine, RaftNode, raft, write
+from pyraft_fast.errors import Duplicate
+from tests.e2e.cluster import LOOPBACK, connect, free_port
+from tests.support.manual import blocks
+
+
+def run_examples(page: str, words: str, **names: Any) -> dict[str, Any]:
+    """Run the examples that contain these words, and return what they define."""
+    names["__name__"] = __name__
+    for code in blocks(page, "python"):
+        if words in code:
+            exec(compile(code, page, "exec", dont_inherit=True), names)
+    return names
+
+
+def test_a_failed_write_does_not_undo_the_redis_commands_of_its_transaction(tmp_path: Path) -> None:
+    orders = run_examples("machines.md", "class Orders")["Orders"]
+    port = free_port()
+    node = RaftNode("1", f"{LOOPBACK}:{port}", folder=tmp_path, machines=[orders])
+    with node, connect(port) as client:
+        transaction = client.pipeline().execute_command("ORDERS.SHIP", "a").incr("parcels")
+        failure, parcels = transaction.execute(raise_on_error=False)
+        assert "KeyError" in str(failure) and parcels == 1
+
+        node.sync[orders].add("a", "pen", 3)
+        assert transaction.execute_command("ORDERS.SHIP", "a").incr("parcels").execute()[1] == 2
+        assert node.sync[orders].get("a").state == "shipped"
+
+
+def test_a_caller_passes_on_a_setting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SESSION_SECONDS", "3600")
+    defined = run_examples("handlers.md", "def open_session", raft=raft)
+    node = RaftNode("1", f"{LOOPBACK}:{free_port()}", folder=tmp_path)
+    node.worker.handler["open_session"] = defined["open_session"]
+    with node:
+        run_examples("handlers.md", "os.environ", node=node, os=os)
+        assert 3500 < node.call("ttl", "session:7") <= 3600
+
+
+def test_an_index_on_a_property_ignores_case(tmp_path: Path) -> None:
+    page = run_examples("indexes.md", "casefold", dataclass=dataclass, Index=Index, Machine=Machine)
+
+    class Accounts(page["Users"]):
+        @write
+        def add(self, email: str) -> None:
+            self.users[len(self.users)] = page["User"](email)
+
+    with RaftNode("1", f"{LOOPBACK}:{free_port()}", folder=tmp_path, machines=[Accounts]) as node:
+        node.sync[Accounts].add("ann@example.org")
+        with pytest.raises(Duplicate):
+            node.sync[Accounts].add("Ann@example.org")
