@@ -65,12 +65,14 @@ cdef class Outcome:
                 state = mixed(state, part)
             self.word = mixed(self.word, state)
 
-    def add_items(self, str title, dict changes, dict deadlines, /):
+    def add_items(self, str store_name, dict changes, dict deadlines, /):
         """Like `add`, for the changes to one part of a machine's state."""
         cdef u64 due
         if self.is_open:
             due = digest_dict(deadlines, IS_DICT, WHOLE) if deadlines else 0
-            self.word += mixed(digest_value(title, 0), digest_dict(changes, IS_DICT, WHOLE) + due)
+            self.word += mixed(
+                digest_value(store_name, 0), digest_dict(changes, IS_DICT, WHOLE) + due
+            )
 
     def add_failure(self, str name, u64 position, /):
         """Record that a built-in command has ended in an unexpected exception."""

@@ -6,8 +6,8 @@ For `Node(machines=[Orders])`, `Machines.add` does three things:
   a *release*, and together they are the machine's *lineage*. The one that matches the stored state
   is active, or *in charge*.
 - It connects each instance to the node's data. The plain fields share the store "orders", and a
-  table gets its own, such as "orders.items". That name is the store's *title*. An instance sees a
-  store through a *view*, also called a part.
+  table gets its own, such as "orders.items". An instance sees a store through a *view*, also called
+  a part.
 - It adds a command such as `orders.add` to the handler table for each read and write.
 
 All machines of a node share one transaction, so a write that calls another machine is atomic.
@@ -85,7 +85,7 @@ class Machines:
         node.store.changes.on_replaced = self.feed.replaced
         self._executor = MachineExecutor(self._transaction, self._find_view, lambda: self.versions)
         self.versions: Registry = Registry(self._transaction, self._executor, self._earlier_levels)
-        self._views: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
+        self._views: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by store and version
         self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
         self.methods: dict[str, Method] = {}  # the newest version of each command
@@ -144,11 +144,13 @@ class Machines:
             self._executor.add_machine(timer.name for timer in release.shape.timers.values())
             self._others[id(release.machine)] = OtherMachine(release.machine)
             for view in (release.machine._fields, *release.tables.values()):
-                self._views.setdefault(view.title, (lineage, {}))[1][release.version] = view
+                self._views.setdefault(view.store_name, (lineage, {}))[1][release.version] = view
                 if len(releases) == 1:
                     self._executor.add_sole_view(view)
                 else:
-                    self._node.store.changes.on_expired[view.title] = partial(self._expired, view)
+                    self._node.store.changes.on_expired[view.store_name] = partial(
+                        self._expired, view
+                    )
 
     def _add_commands(self, lineage: Lineage) -> None:
         """Put every command that any version of a machine has into the handler table."""
@@ -180,21 +182,21 @@ class Machines:
                 "the class, and do not make it a dataclass"
             ) from error
 
-        title = kind.machine_name
+        machine_name = kind.machine_name
         key = changed_key(kind)
         fields = StoredFields(
-            title,
+            machine_name,
             transaction,
             {**shape.fields, **shape.implicit},
             shape.defaults,
         )
         tables = {
-            name: shape.table_classes[name](f"{title}.{name}", transaction, *forms)
+            name: shape.table_classes[name](f"{machine_name}.{name}", transaction, *forms)
             for name, forms in shape.tables.items()
         }
         for view in (fields, *tables.values()):
             view.key = key
-            self._node.store.changes.on_expired[view.title] = view.expired
+            self._node.store.changes.on_expired[view.store_name] = view.expired
 
         # From here on, tables go by their attribute names, which may differ from the stored ones.
         fields.attributes = shape.stated
@@ -207,7 +209,7 @@ class Machines:
             tables,
             _work=transaction,
             _fields=fields,
-            _others=partial(self._other, title),
+            _others=partial(self._other, machine_name),
             _random=self._random,
         )
         reset_caches(machine)
@@ -217,9 +219,9 @@ class Machines:
         """The generator for the running command. A write that the leader executes has its own."""
         return self._node.random if self._transaction.captured is None else self._executor.random
 
-    def _find_view(self, title: str) -> StoreView | None:
+    def _find_view(self, store_name: str) -> StoreView | None:
         """The view through which the active version sees a store, if this program has one."""
-        owner = self._views.get(title)
+        owner = self._views.get(store_name)
         if owner is None:
             return None
         lineage, parts = owner
@@ -227,7 +229,7 @@ class Machines:
 
     def _expired(self, view: StoreView, name: str) -> None:
         """Report an expiry through the class in charge, since the key has that class's meaning."""
-        in_charge = self._find_view(view.title)
+        in_charge = self._find_view(view.store_name)
         (view if in_charge is None else in_charge).expired(name)
 
     def earlier_parts(self, kind: type[Machine]) -> list[StoreView]:
@@ -240,12 +242,12 @@ class Machines:
             for view in (release.machine._fields, *release.tables.values())
         ]
 
-    def remove_items(self, title: str, names: list[str]) -> None:
+    def remove_items(self, store_name: str, names: list[str]) -> None:
         """Remove items of a table as a write would, with or without its class. Raises TryAgain."""
-        machine = title.partition(".")[0]
+        machine = store_name.partition(".")[0]
         if entry_of(self._transaction.databases, machine).is_frozen:
             raise TryAgain(f"{machine} is read-only while it is migrated")
-        self._executor.store([store_change(title, dict.fromkeys(names), {}, ())])
+        self._executor.store([store_change(store_name, dict.fromkeys(names), {}, ())])
 
     def find(self, kind: type[M]) -> M:
         """This node's instance of a class. Raises ConfigError if it has none."""

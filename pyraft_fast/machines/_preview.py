@@ -123,7 +123,8 @@ def _read_key(table: Any, text: str) -> Any:
         return table.names.read(text)
     except (msgspec.DecodeError, ValueError):
         raise CommandError(
-            f"the keys of {table.title} are {table.names.title}; write one as the table shows it"
+            f"the keys of {table.store_name} are {table.names.title}; "
+            "write one as the table shows it"
         ) from None
 
 

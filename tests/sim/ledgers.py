@@ -286,9 +286,11 @@ class Ledgers(Kind):
 def _state(machine: Any) -> dict[str, dict[str, Any]]:
     """A node's ledger, without the help of its class."""
     state = {}
-    for title in ("ledger", "ledger.bookings", "ledger.jobs", "ledger.taken"):
-        items = machine.host.store.databases.enter(title).data.items()
-        state[title] = {name: decode(one) if type(one) is bytes else one for name, one in items}
+    for store_name in ("ledger", "ledger.bookings", "ledger.jobs", "ledger.taken"):
+        items = machine.host.store.databases.enter(store_name).data.items()
+        state[store_name] = {
+            name: decode(one) if type(one) is bytes else one for name, one in items
+        }
     return state
 
 

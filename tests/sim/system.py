@@ -316,10 +316,10 @@ def _on_copies(transaction: Any) -> Iterator[None]:
         yield
         return
     transaction.overlays = {}
-    for title, original in originals.items():
+    for store_name, original in originals.items():
         for name in ("items", "deadlines", "changed_by", "moved", "appended"):
-            setattr(transaction.overlay_of(title), name, getattr(original, name).copy())
-        transaction.overlay_of(title).earliest_ms = original.earliest_ms
+            setattr(transaction.overlay_of(store_name), name, getattr(original, name).copy())
+        transaction.overlay_of(store_name).earliest_ms = original.earliest_ms
     try:
         yield
     finally:

@@ -107,7 +107,7 @@ def do_state(node: AdminHost, words: Words) -> str:
 def _stored(lineage: Any, attribute: str) -> dict[str, Any]:
     """The store of a dict in a backup, if a reader without the program would find these values."""
     entry, table = lineage.entry, vars(lineage.newest.machine)[attribute]
-    field, traits = table.title.partition(".")[2], table.form.traits
+    field, traits = table.store_name.partition(".")[2], table.form.traits
     is_complete = field in entry.complete or not traits.has_defaults
     is_known = lineage.is_recorded(lineage.newest) and not entry.removed and is_complete
     if not (is_known and traits.is_shown_as_stored and table.names.kind in (str, int)):
@@ -115,7 +115,7 @@ def _stored(lineage: Any, attribute: str) -> dict[str, Any]:
     if _secret_commands(table):
         return {}
     is_raw = table.form.is_simple
-    return {"stored": {"title": table.title, "serial": entry.serial, "is_raw": is_raw}}
+    return {"stored": {"title": table.store_name, "serial": entry.serial, "is_raw": is_raw}}
 
 
 def _field(machine: Any, name: str, form: Any) -> dict[str, Any]:
@@ -135,7 +135,7 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
         try:
             key = table.names.read(item)
         except (msgspec.DecodeError, ValueError):
-            raise CommandError(f"the keys of {table.title} are {table.names.title}") from None
+            raise CommandError(f"the keys of {table.store_name} are {table.names.title}") from None
         keys = [key] if key in table else []
     secret_commands = _secret_commands(table)
     items, size_bytes = [], 0

@@ -9,7 +9,7 @@ from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import ADMIN, Commands
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._commands.state.kinds import read_kinds, split_title
+from pyraft_fast._commands.state.kinds import read_kinds, split_store_name
 from pyraft_fast._commands.state.timer_holds import ALL, HOLDS, hold_name, holds_of, may_be_timer
 from pyraft_fast._commands.syntax import NO_KEYS
 from pyraft_fast._commands.words import Words, option, syntax_error
@@ -78,7 +78,7 @@ def _stored(node: AdminHost, field: str) -> Any:
     """The stored timers of a field by key. It is empty for any other name."""
     databases = node.store.databases
     data = databases.enter(field).data if field in databases else {}
-    machine, table = split_title(field)
+    machine, table = split_store_name(field)
     if read_kinds(databases.enter(MACHINES).data.get(machine)).has_timers(table) is False:
         return {}
     return data if data and may_be_timer(field, data[next(reversed(data))]) else {}

@@ -23,7 +23,7 @@ Terms
   a command. Every node runs a write handler, which changes `node.data` directly.
 - A *machine* is a class of the program with replicated fields. One node runs its writes, and the
   log carries the results. Each dict field, or *table*, has a store of its own.
-- A *named store* has a name, or *title*, such as "shop.orders" in place of a database number.
+- A *named store* has a name such as "shop.orders" in place of a database number.
   Clients cannot select it. We also keep our own replicated records in such stores.
 - A command's *words* are its name and arguments, as in `["set", "k", "v"]`.
 - The *level* is the cluster's feature version. It is recorded in the log, and says which release's

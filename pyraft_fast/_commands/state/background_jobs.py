@@ -69,8 +69,8 @@ class BackgroundJobs:
 
     def why_not_ready(self) -> str:
         """Describe the work that still holds up some reads, or return "". Any thread may ask."""
-        titles = sorted({*list(self.indexing.values())})
-        return f"the node is indexing {', '.join(titles)}" if titles else ""
+        store_names = sorted({*list(self.indexing.values())})
+        return f"the node is indexing {', '.join(store_names)}" if store_names else ""
 
     def do_some(self) -> bool:
         """Run one step of the next job, and return whether any jobs are left."""

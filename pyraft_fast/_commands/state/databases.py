@@ -84,7 +84,7 @@ class Databases(Generic[StoreT]):
     __slots__ = (
         "_main",
         "_others",
-        "_titles",
+        "_store_names",
         "count",
         "expired_keys",
         "first_keys",
@@ -100,7 +100,7 @@ class Databases(Generic[StoreT]):
     def __init__(self, main: StoreT) -> None:
         self._main = main
         self._others: dict[Number, StoreT] = {}
-        self._titles: dict[str, list[str]] = {}  # the names of the stores, by machine
+        self._store_names: dict[str, list[str]] = {}  # the names of the stores, by machine
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.seed = b""  # the cluster's seed for random numbers; see `rng`
         self.expired_keys = 0  # for INFO; stores with a name are not counted
@@ -129,7 +129,7 @@ class Databases(Generic[StoreT]):
         store = self._others.get(number)
         if store is None:
             store = self._others[number] = main.new_database(number)
-            self._titles.setdefault(str(number).partition(".")[0], []).append(str(number))
+            self._store_names.setdefault(str(number).partition(".")[0], []).append(str(number))
         store.now_ms, store.shift_ms, store.level = main.now_ms, main.shift_ms, main.level
         return store
 
@@ -144,9 +144,9 @@ class Databases(Generic[StoreT]):
         """
         return map(self.enter, sorted(self._others, key=_order))
 
-    def titles_of(self, machine: str) -> list[str]:
+    def store_names_of(self, machine: str) -> list[str]:
         """The names of a machine's stores, such as "shop" and "shop.orders"."""
-        return self._titles.get(machine, [])
+        return self._store_names.get(machine, [])
 
     def all(self) -> Iterator[StoreT]:
         """Database 0, followed by `others`."""

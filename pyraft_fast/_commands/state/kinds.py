@@ -47,10 +47,10 @@ def read_kinds(entry: bytes | None) -> RecordedKinds:
     return RecordedKinds() if entry is None else msgspec.json.decode(entry, type=RecordedKinds)
 
 
-def split_title(title: str) -> tuple[str, str]:
+def split_store_name(store_name: str) -> tuple[str, str]:
     """Split a store's name into machine and table: "shop.orders" gives ("shop", "orders").
 
     The store "shop" holds the fields that are not tables, and gives ("shop", "").
     """
-    machine, _, table = title.removesuffix(SPARE).partition(".")
+    machine, _, table = store_name.removesuffix(SPARE).partition(".")
     return machine, table

@@ -8,7 +8,7 @@ cdef object packb
 
 @cython.final
 cdef class StoreChange:
-    cdef readonly object title, removed
+    cdef readonly object store_name, removed
     cdef readonly dict items, deadlines
     cdef readonly bint is_cleared
 
@@ -33,7 +33,7 @@ cdef class LoggedResult:
 
 
 @cython.locals(change=StoreChange)
-cpdef StoreChange store_change(title, dict items, dict deadlines, removed)
+cpdef StoreChange store_change(store_name, dict items, dict deadlines, removed)
 cpdef list make_delta(StoreChange change, items, removed)
 cpdef Result answer_result(answer, list changes, list deltas)
 @cython.locals(result=Result)

@@ -1,10 +1,10 @@
 """The result of a machine's write, and its form in the log. No other module knows that form.
 
 The leader runs a write and makes a `Result`. Every node reads it from the log as a `LoggedResult`,
-and stores its changes. A machine keeps its fields in one store, and each table in another. A
-store's name, such as "orders.items", is its *title*.
+and stores its changes. A machine keeps its fields in one store, and each table in another,
+with a name such as "orders.items".
 
-In the log, a result is `[kind, answer, deltas]`. Each *delta* is `[title, items, deadlines,
+In the log, a result is `[kind, answer, deltas]`. Each *delta* is `[store_name, items, deadlines,
 removed]`, the changes to one store. The answer is packed once, by the node that runs the call.
 """
 
@@ -39,7 +39,7 @@ UsedNumbers: TypeAlias = dict[int, list[Any]]
 
 
 class StoreChange:
-    """One call's changes to the store `title`.
+    """One call's changes to the store `store_name`.
 
     `items` has the new values by key, with None for a deleted item. `deadlines` has the new times
     of expiry. A key in `removed` was deleted during the call, so if it was set again, it moves to
@@ -49,7 +49,7 @@ class StoreChange:
     for the removal of all earlier items.
     """
 
-    title: str
+    store_name: str
     items: dict[str, Stored]
     deadlines: dict[str, int | None]
     removed: Collection[str]
@@ -57,11 +57,11 @@ class StoreChange:
 
 
 def store_change(
-    title: str, items: dict[str, Stored], deadlines: dict[str, Any], removed: Collection[str]
+    store_name: str, items: dict[str, Stored], deadlines: dict[str, Any], removed: Collection[str]
 ) -> StoreChange:
     """Make a change. In compiled code, a function is cheaper than a constructor."""
     change = StoreChange.__new__(StoreChange)
-    change.title = title
+    change.store_name = store_name
     change.items = items
     change.deadlines = deadlines
     change.removed = removed
@@ -86,7 +86,7 @@ def make_delta(change: StoreChange, items: dict[str, Stored], removed: list[str]
 
     If `removed` is None, the store is cleared first.
     """
-    return [change.title, items, change.deadlines, removed]
+    return [change.store_name, items, change.deadlines, removed]
 
 
 def answer_result(answer: object, changes: list[StoreChange], deltas: list[Delta]) -> Result:
@@ -219,8 +219,8 @@ def read_result(fields: ResultFields) -> LoggedResult:
     # Each delta becomes a change in its place, which saves a list for every call.
     result.changes = deltas
     for at in range(len(deltas)):
-        title, items, deadlines, removed = deltas[at]
-        change = store_change(title, items, deadlines, removed or ())
+        store_name, items, deadlines, removed = deltas[at]
+        change = store_change(store_name, items, deadlines, removed or ())
         change.is_cleared = removed is None
         deltas[at] = change
     return result

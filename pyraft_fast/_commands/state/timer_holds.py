@@ -38,15 +38,15 @@ def holds_of(databases: Databases[Store]) -> Collection[str]:
     return databases.enter(HOLDS).data if HOLDS in databases else ()
 
 
-def may_be_timer(title: object, stored: object) -> bool:
+def may_be_timer(store_name: object, stored: object) -> bool:
     """Whether a value has the fields of a timer. Only `kinds` can tell that it is one."""
-    if not (isinstance(title, str) and isinstance(stored, bytes)) or "@" in title:
+    if not (isinstance(store_name, str) and isinstance(stored, bytes)) or "@" in store_name:
         return False
     try:
         fields = msgspec.msgpack.decode(stored, type=dict[str, msgspec.Raw])
     except (msgspec.DecodeError, UnicodeError):
         return False
-    return "." in title and fields.keys() - {"clock"} == TIMER_FIELDS
+    return "." in store_name and fields.keys() - {"clock"} == TIMER_FIELDS
 
 
 def clock_correction(clock: str, shift_ms: int) -> timedelta:

@@ -36,14 +36,14 @@ class CursorConversion:
         self._table, self._form = table, Level3ValueType(table.form)
         self._step = step
         self._databases = table.transaction.databases
-        self._ahead = self._databases.enter(f"{table.title}@ahead")
+        self._ahead = self._databases.enter(f"{table.store_name}@ahead")
         self._order = HashOrder()
 
     def current(self, name: str, stored: Any) -> Any:
         """A stored value as the new version stores it."""
         if _hash(name) < self.cursor or name in self._ahead.data:
             return stored
-        return converted(self._step, self._form, stored, self._table.title, name)
+        return converted(self._step, self._form, stored, self._table.store_name, name)
 
     def written(self, names: Iterable[str]) -> None:
         """A command of the new version has written these items."""
@@ -77,8 +77,8 @@ class CursorConversion:
             for name, stored in values.items():
                 data.keep(name, stored)
 
-        self._table.transaction.outcome.add_items(self._table.title, values, {})
-        self._databases.change(self._table.title, MIGRATE, put)
+        self._table.transaction.outcome.add_items(self._table.store_name, values, {})
+        self._databases.change(self._table.store_name, MIGRATE, put)
         self.cursor = max(self.cursor, cursor)
         if cursor == END and self._ahead.data:
             self._databases.change(self._ahead.number, MIGRATE, Store.flush)

@@ -53,7 +53,7 @@ def _change(plan: Plan) -> None:
         if name in fields.forms and stored is not None:
             fields.remove(step.source)
             form = fields.transaction.current_rules().writer_of(fields.forms[name])
-            fields.changes[name] = converted(step, form, stored, fields.title, step.source)
+            fields.changes[name] = converted(step, form, stored, fields.store_name, step.source)
     if plan.runs_migrate:
         with reporting_errors():
             like_a_command(getcontext(), machine.migrate)(plan.source)

@@ -76,8 +76,8 @@ class EarlierSteps(MigrationSteps):
             replay_switch(plan, items_max)
         except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
             return self._entry
-        for title in plan.dropped:
-            swap(self._databases, title, title + SPARE)
+        for store_name in plan.dropped:
+            swap(self._databases, store_name, store_name + SPARE)
         self._commands = commands
         converting = dict.fromkeys(sorted(plan.steps.keys() & release.tables.keys()), 0)
         self._entry = entry.but(converting=converting, spare=plan.dropped)

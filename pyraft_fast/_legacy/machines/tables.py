@@ -93,7 +93,7 @@ def stand_in(old: type[Level4Dict], table: StoredDict, names: ValueType) -> Leve
     """An instance of `old` for a table of any kind, with `names` as the type of its keys."""
     kind = _mixed(old, type(table))  # type: ignore[arg-type]  # a class is hashable
     other: Level4Dict = kind.__new__(kind)
-    StoredDict.__init__(other, table.title, table.transaction, TEXT, table.value_codec)
+    StoredDict.__init__(other, table.store_name, table.transaction, TEXT, table.value_codec)
     for name in SHARED:
         setattr(other, name, getattr(table, name))
     other.table, other.names, other.has_str_keys = table, names, table.has_str_keys

@@ -22,7 +22,7 @@ from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN
 from pyraft_fast._commands.state.counters import COUNTERS, Item, State, advanced
-from pyraft_fast._commands.state.kinds import Kinds, RecordedKinds, read_kinds, split_title
+from pyraft_fast._commands.state.kinds import Kinds, RecordedKinds, read_kinds, split_store_name
 from pyraft_fast._commands.state.timer_holds import ALL, HOLDS, may_be_timer, with_clock_reset
 
 TASK_LOCK: Final = "leader-tasks"  # that name is ours, and its class is added only for a task
@@ -46,7 +46,7 @@ class Unadjusted(msgspec.Struct):
     def only(self, machines: list[str], seed: bytes) -> Unadjusted:
         """What is left after a start without the classes of these machines."""
         versions = {machine: self.machines[machine] for machine in machines}
-        tables = {title for title in self.tables if split_title(title)[0] in machines}
+        tables = {title for title in self.tables if split_store_name(title)[0] in machines}
         return Unadjusted(self.shift_ms, versions, tables, seed, has_lacked_classes=True)
 
 
@@ -80,7 +80,7 @@ class Adjuster:
             self.counters[machine] = kinds.machine
 
     def _has_timers(self, title: str) -> bool | None:
-        machine, table = split_title(title)
+        machine, table = split_store_name(title)
         return self._catalog[machine].has_timers(table)
 
     def _read_catalog(self, items: Iterable[Item]) -> Iterator[Item]:
@@ -89,7 +89,7 @@ class Adjuster:
             if item[1] == DATABASE:
                 title = item[0]
                 if isinstance(title, str) and is_machine_title(title):
-                    self.add_machine(split_title(title)[0])
+                    self.add_machine(split_store_name(title)[0])
             elif title == MACHINES:
                 self._catalog[item[0]] = read_kinds(item[2])
                 self.add_machine(item[0])
@@ -154,7 +154,7 @@ class ClassAdjuster(Adjuster):
         super().__init__(left.shift_ms, floor)
         self._timers: set[str] = set()
         for title in left.tables:
-            machine, table = split_title(title)
+            machine, table = split_store_name(title)
             kinds = kinds_of(machine, left.machines.get(machine, 0))
             if kinds is not None and table in kinds.timers:
                 self._timers.add(title)

@@ -81,7 +81,7 @@ class Journal:
         if self.followers:
             if not self._updates:
                 asyncio.get_running_loop().call_soon(self.flush)  # when no command is half done
-            self._updates.append([self.store.version, part.title, *update])
+            self._updates.append([self.store.version, part.store_name, *update])
 
     def flush(self) -> None:
         """Send the changes so far, and the time. Call it between two commands."""
@@ -124,7 +124,7 @@ class Journal:
                 items = zip(names, values, strict=True)
                 for piece in _pieces([name, ends.get(name), value] for name, value in items):
                     yield frame("items", title, piece)
-            rows = ([r.entry, r.place, r.view.title, r.name, r.stored] for r in records)
+            rows = ([r.entry, r.place, r.view.store_name, r.name, r.stored] for r in records)
             for piece in _pieces(rows):
                 yield frame("history", piece)
             yield loaded

@@ -63,7 +63,7 @@ class Mirror:
             release = lineage.releases.get(lineage.active)
             if release is not None:
                 own = release.machine._fields, *release.tables.values()
-                parts.update({part.title: part for part in own})
+                parts.update({part.store_name: part for part in own})
         rows, self._history = self._history, []
         records = [
             BufferedChange(entry, place, parts[title], name, stored)

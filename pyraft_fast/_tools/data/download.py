@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.codes import ABSENT, DATABASE, KEYLESS
-from pyraft_fast._commands.state.kinds import read_kinds, split_title
+from pyraft_fast._commands.state.kinds import read_kinds, split_store_name
 from pyraft_fast._output.progress import size_of
 from pyraft_fast._server.process.restored_machines import is_machine_title
 from pyraft_fast._storage.disk import OsDisk, failing, replacing_file
@@ -57,8 +57,10 @@ def count_contents(path: str) -> str:
 
     keys = sum(count for title, count in counts.items() if isinstance(title, int))
     titles = [title for title in counts if isinstance(title, str) and is_machine_title(title)]
-    items = sum(counts[title] for title in titles if split_title(title)[1] and title not in timers)
+    items = sum(
+        counts[title] for title in titles if split_store_name(title)[1] and title not in timers
+    )
     text = f"{keys:,} key{'s' * (keys != 1)}"
-    if machines := ", ".join(sorted({split_title(title)[0] for title in titles})):
+    if machines := ", ".join(sorted({split_store_name(title)[0] for title in titles})):
         text += f", {items:,} item{'s' * (items != 1)} of machines ({machines})"
     return text

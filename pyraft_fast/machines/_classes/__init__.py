@@ -27,7 +27,7 @@ are stored when the command returns, and dropped if it raises.
 
 These words recur:
 
-- `kind` is a machine's class, and a *title* is the name of a store, such as "shop.orders".
+- `kind` is a machine's class.
 - A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
 - A command's *words* are its name and its arguments as plain data.
 - A *record* is a class with named fields, such as a dataclass. Its data may have *unknown* fields,

@@ -250,15 +250,17 @@ class Shape(NamedTuple):
     def plain_bytes(self) -> list[tuple[str, str]]:
         """The places whose type is `bytes`, which tools must not decode as msgpack.
 
-        A table is listed as (its title, ""), and a single field as (the machine's name, its name).
+        A table is listed as (store name, ""), and a single field as (machine name, field name).
         """
-        title = self.kind.machine_name
+        machine_name = self.kind.machine_name
         parts = [
-            (f"{title}.{name}", "")
+            (f"{machine_name}.{name}", "")
             for name, (_, table) in self.tables.items()
             if table.kind is bytes
         ]
-        return parts + [(title, name) for name, field in self.fields.items() if field.kind is bytes]
+        return parts + [
+            (machine_name, name) for name, field in self.fields.items() if field.kind is bytes
+        ]
 
     def codes(self, method: Method) -> tuple[int, int]:
         """Return a command's two fingerprints: `code`, and that of all source that it reaches.

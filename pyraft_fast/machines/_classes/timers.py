@@ -110,13 +110,13 @@ class TimerTable(StoredDict):
 
     def __init__(
         self,
-        title: str,
+        store_name: str,
         transaction: MachineTransaction,
         names: ValueType,
         form: ValueType,
         methods: Mapping[str, Any],
     ) -> None:
-        super().__init__(title, transaction, names, form)
+        super().__init__(store_name, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
         self._functions = {name: method.positional for name, method in self._writes.items()}
 
@@ -127,9 +127,9 @@ class TimerTable(StoredDict):
             if any(form.traits.has_secrets for form in method.forms)
         }
 
-        self._by_due: Index[Timer] = Index(title, "due").over(self)
-        self._by_clock: Index[Timer] = Index(title, "clock", "due").over(self)
-        self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
+        self._by_due: Index[Timer] = Index(store_name, "due").over(self)
+        self._by_clock: Index[Timer] = Index(store_name, "clock", "due").over(self)
+        self._by_command: Index[Timer] = Index(store_name, "command", "failures").over(self)
         self._serial = 0
         self._firing: Timer | None = None  # the timer whose command is running
 
@@ -182,14 +182,17 @@ class TimerTable(StoredDict):
         try:
             delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
         except TypeError:
-            needs = f"{self.title}.after needs seconds or a timedelta, not {type(seconds).__name__}"
+            given = type(seconds).__name__
+            needs = f"{self.store_name}.after needs seconds or a timedelta, not {given}"
             raise TypeError(f"{needs}; for a time, use at") from None
         return LaterCalls(partial(self._setter, self._now + delay, self._clock, key))
 
     def at(self, time: datetime, *, key: Any = None) -> Any:
         """Return a proxy on which calling a write schedules it, to run at this time."""
         if not isinstance(time, datetime) or time.utcoffset() is None:
-            raise CommandError(f"{self.title}.at needs a datetime with a time zone, not {time!r}")
+            raise CommandError(
+                f"{self.store_name}.at needs a datetime with a time zone, not {time!r}"
+            )
         return LaterCalls(partial(self._setter, time.astimezone(timezone.utc), "", key))
 
     def cancel(self, key: Any) -> bool:
@@ -343,7 +346,7 @@ class TimerTable(StoredDict):
 
     def _is_held(self, key: str) -> bool:
         holds = holds_of(self.transaction.databases)
-        return ALL in holds or hold_name(self.title, key) in holds
+        return ALL in holds or hold_name(self.store_name, key) in holds
 
     def earliest(self, now_ms: int, count: int) -> list[list[Any]]:
         """Return the arguments for `fire` of up to `count` timers, the earliest first.
@@ -395,7 +398,7 @@ class TimerTable(StoredDict):
 
     def _held_keys(self) -> list[str]:
         """The keys with a hold of their own, which outlasts a timer that the program cancels."""
-        prefix = hold_name(self.title, "")
+        prefix = hold_name(self.store_name, "")
         holds = holds_of(self.transaction.databases)
         return [name.removeprefix(prefix) for name in holds if name.startswith(prefix)]
 
@@ -405,7 +408,7 @@ class TimerTable(StoredDict):
         failing = sum(self._by_command.count((name, 1), name) for name in self._commands())
         is_all = ALL in holds_of(self.transaction.databases)
         return {
-            "field": self.title,
+            "field": self.store_name,
             "waiting": len(self),
             "failing": failing,
             "held": len(self) if is_all else len(self._held_keys()),

@@ -1,8 +1,8 @@
 """Runs a machine's write on one node, and stores its result on every node.
 
-A machine keeps its fields in one store and each table in another, and a store's name is its
-*title*. On the leader, earlier writes may not be committed yet. So a call sees each store through
-an *overlay* with those changes in flight, and `run` adds the call's own changes for the next one.
+A machine keeps its fields in one store and each table in another. On the leader, earlier writes may
+not be committed yet. So a call sees each store through an *overlay* with those changes in flight,
+and `run` adds the call's own changes for the next one.
 
 Once a result is committed, `store` writes it through the store's *view*, which also updates the
 indexes and the change feed. That needs none of the program's code, not even the machine's class. So
@@ -98,7 +98,7 @@ class MachineExecutor(Executor):
 
     def add_sole_view(self, view: StoreView) -> None:
         """Register a store of a machine that has one version, so that its view never changes."""
-        self._sole_views[view.title] = view
+        self._sole_views[view.store_name] = view
 
     def add_write(self, spelling: str, find: FindRun, schema_checksum: int) -> None:
         """Register a write under one spelling of its name."""
@@ -177,7 +177,7 @@ class MachineExecutor(Executor):
                 # A migration may rename tables, so its overlays do not show what it has changed.
                 deltas.append(make_delta(change, change.items, list(change.removed)))
             else:
-                deltas.append(_short_delta(transaction.overlay_of(change.title), change))
+                deltas.append(_short_delta(transaction.overlay_of(change.store_name), change))
         return answer_result(answer, changes, deltas)
 
     def capture(self, write: Callable[[], object]) -> CallChanges:
@@ -235,9 +235,9 @@ class MachineExecutor(Executor):
 
     def store(self, changes: CallChanges) -> None:
         for change in changes:
-            view = self._sole_views.get(change.title)
+            view = self._sole_views.get(change.store_name)
             if view is None:
-                view = self._find_view(change.title)
+                view = self._find_view(change.store_name)
             if view is None:
                 self._store_without_class(change)
             else:
@@ -245,12 +245,12 @@ class MachineExecutor(Executor):
 
     def _store_without_class(self, change: StoreChange) -> None:
         """Store a change for which this program has no view, through a temporary one."""
-        title = change.title
-        self._store_through(StoreView(title, self._transaction), change)
-        if title.endswith(SPARE):
+        store_name = change.store_name
+        self._store_through(StoreView(store_name, self._transaction), change)
+        if store_name.endswith(SPARE):
             # A migration keeps converted values in a spare store, which hide those of the table
             # itself. So the table's indexes have to look at these items again.
-            for derived in self._transaction.views.get(title.removesuffix(SPARE), ()):
+            for derived in self._transaction.views.get(store_name.removesuffix(SPARE), ()):
                 derived.update(change.items)
 
     def _store_through(self, view: StoreView, change: StoreChange) -> None:
@@ -272,10 +272,10 @@ class MachineExecutor(Executor):
                 view.deadlines.update(change.deadlines)
 
             if change.deadlines or view.ends:
-                databases.enter(change.title)  # sets the store's clock to the entry's time
+                databases.enter(change.store_name)  # sets the store's clock to the entry's time
             if databases.is_digesting:
                 take = getattr(view, "take")  # noqa: B009 - a cpdef method
-                databases.change(change.title, "machines", take)
+                databases.change(change.store_name, "machines", take)
             else:
                 view.take(view.store)
         finally:

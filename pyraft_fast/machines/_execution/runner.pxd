@@ -33,7 +33,7 @@ cdef class CommandRun:
     cdef public object wait
     cdef public bint may_wait
     cdef public object admit
-    cdef public str title
+    cdef public str machine_name
     cdef public object catalog
     cdef public object admitted_entry
     cdef public object admitted_name
@@ -56,7 +56,7 @@ cdef class CommandRun:
 
 @cython.final
 cdef class VersionSwitch:
-    cdef object _name, _lineage, _check_count, _catalog, _title
+    cdef object _name, _lineage, _check_count, _catalog, _machine_name
     cdef object _active_entry, _run
     cdef Py_ssize_t _active, _newest_version, _arguments_min
     cdef Executor _executor

@@ -135,7 +135,7 @@ class CommandRun:
         self.may_wait = may_wait
 
         self.admit = admit
-        self.title = machine.machine_name
+        self.machine_name = machine.machine_name
         self.catalog = transaction.databases.enter(MACHINES).data
         self.admitted_entry: object = None
         self.admitted_name: str | None = None
@@ -153,7 +153,7 @@ class CommandRun:
 
     def enter(self, name: str) -> bool:
         """Call `admit`, unless its last verdict still holds."""
-        entry = get_untracked(self.catalog, self.title)
+        entry = get_untracked(self.catalog, self.machine_name)
         if entry is not None and entry is self.admitted_entry and name == self.admitted_name:
             return False
         has_changed = self.admit(name)
@@ -375,7 +375,7 @@ class VersionSwitch:
         self._newest_version = max(runs)
         self._transaction: MachineTransaction = lineage.transaction
         self._catalog = self._transaction.databases.enter(MACHINES).data
-        self._title = lineage.name
+        self._machine_name = lineage.name
         self._active = 0  # the version in charge
         self._active_entry: object = None  # the catalog entry that states it, if any does
         self._run: CommandRun | None = None  # None if that version lacks the command
@@ -383,7 +383,7 @@ class VersionSwitch:
 
     def find(self, words: Words) -> CommandRun:
         """The run of the version that is in charge. Raises if this node cannot run the call."""
-        entry = get_untracked(self._catalog, self._title)
+        entry = get_untracked(self._catalog, self._machine_name)
         if entry is None or entry is not self._active_entry:
             self._follow_catalog(entry)
         if self._run is None or self._lineage.conflict:

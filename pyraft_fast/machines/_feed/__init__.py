@@ -12,5 +12,5 @@ The reader itself is `machines._changes.Changes`. It never misses a change in si
 it gets the whole state again.
 
 As in `_state`, a `StoreView` stands for one dict of a machine, or for all its other fields. Its
-*title* identifies it, and an item's *name* is the string under which its key is stored.
+`store_name` identifies it, and an item's *name* is the string under which its key is stored.
 """

@@ -123,7 +123,7 @@ class Feed:
 
         self._waiting: dict[Future, None] = {}
         self._readers: set[ref[FeedReader]] = set()
-        # Copies that readers still use, of stores that have not changed since; by title.
+        # Copies that readers still use, of stores that have not changed since; by store name.
         self._frozen: WeakValueDictionary[str, FrozenItems] = WeakValueDictionary()
 
     # From the log
@@ -148,7 +148,7 @@ class Feed:
     def _add(self, view: StoreView, name: str, stored: Any) -> None:
         """Buffer one change, and drop the oldest ones if the buffer is full."""
         if self._frozen:
-            self._frozen.pop(view.title, None)
+            self._frozen.pop(view.store_name, None)
 
         entry = self._store.version
         if entry != self._entry:
@@ -265,9 +265,9 @@ class Feed:
             self.replaced()
 
     def _freeze(self, view: StoreView) -> FrozenItems:
-        frozen = self._frozen.get(view.title)
+        frozen = self._frozen.get(view.store_name)
         if frozen is None or frozen.view is not view:
-            frozen = self._frozen[view.title] = FrozenItems(view)
+            frozen = self._frozen[view.store_name] = FrozenItems(view)
         return frozen
 
     # From readers, in any thread

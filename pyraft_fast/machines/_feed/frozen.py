@@ -84,7 +84,7 @@ class LazyItems(Mapping[Any, Any]):
         return len(self._stored)
 
     def __repr__(self) -> str:
-        return f"<{len(self)} items of {self._frozen.view.title}>"
+        return f"<{len(self)} items of {self._frozen.view.store_name}>"
 
 
 def key_of(view: StoreView, name: str) -> Any:

@@ -403,7 +403,7 @@ class Indexer(View):
         self._has_warned = True
         logger.warning(
             "an index leaves out %s[%.100r], and any other item like it: %s",
-            self.table.title,
+            self.table.store_name,
             name,
             self._failures[0],
         )
@@ -441,7 +441,7 @@ class Indexer(View):
         # An item that lacks a generated default is sorted by a value that this node has made up.
         lacks_default = self._incomplete and table.is_incomplete and table.value_codec.has_generated
         if lacks_default and table.overlay is None:
-            table.refuse_incomplete(f"an item of {table.title}")
+            table.refuse_incomplete(f"an item of {table.store_name}")
 
     def check_gaps(self, index: Entries, first: bytes, end: bytes, equal_fields: int) -> None:
         """Raise TryAgain if an unreadable item may lie between two entries.
@@ -465,8 +465,8 @@ class Indexer(View):
                 failure = self._failure(stored)
                 if failure and not self._failure(self.table.before(name)):
                     command = self.table.transaction.command
-                    title = self.table.title
-                    raise CommandError(f"{command} cannot index {title}[{name!r}]: {failure}")
+                    store_name = self.table.store_name
+                    raise CommandError(f"{command} cannot index {store_name}[{name!r}]: {failure}")
 
         for index in self.indexes:
             if index.is_unique:
@@ -517,7 +517,7 @@ class Indexer(View):
     def _duplicate_error(self, index: Entries, owner: str) -> Duplicate:
         key = self.table.key_of(owner)
         error = Duplicate(
-            f"another item of {self.table.title} has the same {index.layout.title}: the key "
+            f"another item of {self.table.store_name} has the same {index.layout.title}: the key "
             f"{key!r:.100}, in the index {index.name}"
         )
         error.index = index.name

@@ -6,10 +6,10 @@ encode them again, and keep those whose bytes differ.
 
 How the state is stored
 -----------------------
-A *store* is a keyspace like a Redis database, and its *title* identifies it. Each dict of a
+A *store* is a keyspace like a Redis database, and its `store_name` identifies it. Each dict of a
 machine, or *table*, has its own store. All other fields share one.
 
-    class Shop(Machine):             title            an item's name    its stored value
+    class Shop(Machine):             store_name       an item's name    its stored value
         revenue: int                 "shop"           "revenue"         950
         orders: dict[int, Order]     "shop.orders"    "7"               msgpack bytes
 

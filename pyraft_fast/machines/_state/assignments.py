@@ -101,23 +101,23 @@ class Assignments:
     """The dicts that the running command has assigned."""
 
     def __init__(self) -> None:
-        # By title: the table, the attributes of its machine, and its name among them.
+        # By store name: the table, the attributes of its machine, and its name among them.
         self._places: dict[str, tuple[StoredDict, dict[str, Any], str]] = {}
 
-    def assign(self, title: str, attributes: dict[str, Any], name: str, value: Any) -> None:
+    def assign(self, store_name: str, attributes: dict[str, Any], name: str, value: Any) -> None:
         """Let a machine's attribute name another dict."""
-        table = self._places[title][0] if title in self._places else attributes[name]
+        table = self._places[store_name][0] if store_name in self._places else attributes[name]
         table.walk()
         if not table.transaction.is_write:
-            raise table.transaction.refuse(title)
+            raise table.transaction.refuse(store_name)
         attributes[name] = _adopt(table, value)
-        self._places[title] = table, attributes, name
+        self._places[store_name] = table, attributes, name
 
     def value_of(self, table: StoredDict) -> Any:
         """The current value of a table's attribute."""
-        if table.title not in self._places:
+        if table.store_name not in self._places:
             return table
-        _, attributes, name = self._places[table.title]
+        _, attributes, name = self._places[table.store_name]
         return attributes[name]
 
     def settle(self) -> None:
@@ -136,8 +136,8 @@ class Assignments:
             owner = value if is_table_in_use else owners.setdefault(id(_unwrapped(value)), table)
             if owner is not table:
                 raise CommandError(
-                    f"{table.transaction.command} makes {table.title} and {owner.title} the same "
-                    "dict, but they are stored apart: assign a .copy()"
+                    f"{table.transaction.command} makes {table.store_name} and {owner.store_name} "
+                    "the same dict, but they are stored apart: assign a .copy()"
                 )
             if value is not table:
                 contents.append((table, _encode(table, value)))
@@ -160,16 +160,16 @@ class Assignments:
         `keep` is called with each assigned dict, so that the savepoint can restore its contents.
         """
         saved = [
-            (title, table, attributes, name, attributes[name])
-            for title, (table, attributes, name) in self._places.items()
+            (store_name, table, attributes, name, attributes[name])
+            for store_name, (table, attributes, name) in self._places.items()
         ]
         for *_, value in saved:
             keep(value)
 
         def restore() -> None:
-            for title, table, attributes, name, value in saved:
+            for store_name, table, attributes, name, value in saved:
                 attributes[name] = value
-                self._places[title] = table, attributes, name
+                self._places[store_name] = table, attributes, name
 
         return restore
 
@@ -186,8 +186,8 @@ def assign_table(machine: Any, name: str, value: Any) -> None:
     if value is not attributes[name]:
         transaction.assignments = transaction.assignments or Assignments()
         stored_names = {own: stored for stored, own in machine._fields.attributes.items()}
-        title = f"{machine.machine_name}.{stored_names.get(name, name)}"
-        transaction.assignments.assign(title, attributes, name, value)
+        store_name = f"{machine.machine_name}.{stored_names.get(name, name)}"
+        transaction.assignments.assign(store_name, attributes, name, value)
 
 
 def _adopt(table: StoredDict, value: Any) -> Any:

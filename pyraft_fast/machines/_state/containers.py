@@ -24,13 +24,13 @@ class DefaultTable(StoredDict):
 
     def __init__(
         self,
-        title: str,
+        store_name: str,
         transaction: MachineTransaction,
         names: ValueType,
         form: ValueType,
         factory: Callable[[], Any],
     ) -> None:
-        super().__init__(title, transaction, names, form)
+        super().__init__(store_name, transaction, names, form)
         self.default_factory = factory
 
     def __getitem__(self, key: Any) -> Any:
@@ -129,15 +129,15 @@ class PausedTtlTable(StoredDict):
         """Capture the changes, and register this table along with its first deadline."""
         if (
             self.deadlines
-            and self.title not in self.transaction.databases.enter(ttl_pause.TABLES).data
+            and self.store_name not in self.transaction.databases.enter(ttl_pause.TABLES).data
         ):
-            captured.append(store_change(ttl_pause.TABLES, {self.title: True}, {}, ()))
+            captured.append(store_change(ttl_pause.TABLES, {self.store_name: True}, {}, ()))
         super().capture(captured)
 
     def put(self, store: Store) -> None:
         """Store the changes of a write that every node runs, and register this table likewise."""
         if self.deadlines:
-            ttl_pause.register(self.transaction.databases, self.title)
+            ttl_pause.register(self.transaction.databases, self.store_name)
         super().put(store)
 
 

@@ -38,14 +38,14 @@ def _is_quantity(value: object) -> bool:
     return isinstance(value, (Number, date, timedelta)) and not isinstance(value, (bool, Enum))
 
 
-def warn_unstated(command: str, title: str, attribute: str, is_kept: bool) -> None:
+def warn_unstated(command: str, store_name: str, attribute: str, is_kept: bool) -> None:
     """Say what an assignment has done to an expiry, and show the line that states it."""
     effect = "still expires" if is_kept else "will never expire"
     logger.warning(
         "%s assigned to an item of %s that had a deadline, and the item %s. If you mean that, "
         "write self.%s.set(key, value, keep_expiry=%s); otherwise pass keep_expiry=%s",
         command,
-        title,
+        store_name,
         effect,
         attribute,
         is_kept,

@@ -26,7 +26,7 @@ class InFlight:
 
     def __init__(self, transaction: MachineTransaction) -> None:
         self._transaction = transaction
-        self._overlays: dict[str, Overlay] = {}  # by title
+        self._overlays: dict[str, Overlay] = {}  # by store name
         self._calls: deque[CallChanges] = deque()  # that they hold, oldest first
 
     def begin(self, batches: list[list[CallChanges]]) -> None:
@@ -40,13 +40,13 @@ class InFlight:
             self._calls.clear()
 
         self._transaction.overlays = self._overlays
-        for title in list(self._overlays):
-            overlay = self._overlays[title]
+        for store_name in list(self._overlays):
+            overlay = self._overlays[store_name]
             if overlay.changed_by:
-                self._transaction.databases.enter(title)  # sets the store's clock
+                self._transaction.databases.enter(store_name)  # sets the store's clock
                 overlay.begin_batch()
             else:
-                del self._overlays[title]
+                del self._overlays[store_name]
 
         if not is_continued:
             for batch in batches:
@@ -77,7 +77,7 @@ class InFlight:
 
         while len(calls) > count:
             for change in calls.popleft():
-                overlay = self._overlays[change.title]
+                overlay = self._overlays[change.store_name]
                 if len(change.items) > thresholds.bulk_items_min + len(overlay.changed_by) // 2:
                     return False  # adding the rest again is quicker
                 overlay.retire(change.items, change.deadlines)
@@ -88,7 +88,7 @@ class InFlight:
         if call:
             self._calls.append(call)  # first, so that `begin` notices if we are interrupted
             for change in call:
-                overlay = self._transaction.overlay_of(change.title)
+                overlay = self._transaction.overlay_of(change.store_name)
                 overlay.add(change.items, change.deadlines, change.removed)
 
     def end(self) -> tuple[bool, int]:

@@ -79,12 +79,12 @@ class StoredFields(StoreView):
 
     def __init__(
         self,
-        title: str,
+        store_name: str,
         transaction: MachineTransaction,
         forms: dict[str, ValueType],
         defaults: dict[str, Any],
     ) -> None:
-        super().__init__(title, transaction)
+        super().__init__(store_name, transaction)
         self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
         # The machine's attributes by their stored names, where the two differ.
@@ -96,7 +96,7 @@ class StoredFields(StoreView):
         if name in self._long_fields:
             return
         field = self.attributes.get(name, name)
-        if warn_if_long(f"{self.title}.{field}", field, value, self.forms[name].kind, None):
+        if warn_if_long(f"{self.store_name}.{field}", field, value, self.forms[name].kind, None):
             self._long_fields.add(name)
 
     def _default_of(self, name: str) -> Any:
@@ -129,7 +129,7 @@ class StoredFields(StoreView):
         if value is GONE:
             default = self.default_of(name)
             if default is None:
-                raise AttributeError(f"{self.title}.{name} has no value yet, and no default")
+                raise AttributeError(f"{self.store_name}.{name} has no value yet, and no default")
             form = self.codecs[name]
             value = form.fetch(default)
             if not form.is_fixed and not self.transaction.is_snapshot:
@@ -144,9 +144,9 @@ class StoredDict(StoreView):
     """
 
     def __init__(
-        self, title: str, transaction: MachineTransaction, names: ValueType, form: ValueType
+        self, store_name: str, transaction: MachineTransaction, names: ValueType, form: ValueType
     ) -> None:
-        super().__init__(title, transaction)
+        super().__init__(store_name, transaction)
         self.names = names
         self.form = self.value_codec = form
         self.has_str_keys = names.kind is str  # the keys are their own names
@@ -160,7 +160,7 @@ class StoredDict(StoreView):
         self.is_simple = form.is_simple
         self.simple_kind = form.kind if form.is_simple else None
         # The machine's attribute for this table.
-        self.attribute = title.partition(".")[2]
+        self.attribute = store_name.partition(".")[2]
         # Values of this class need no check.
         self.kind = None if form.has_limits else form.kind
 
@@ -181,7 +181,11 @@ class StoredDict(StoreView):
     def warn_growing(self, name: str, value: Any) -> None:
         if not self._has_long_items:
             self._has_long_items = warn_if_long(
-                f"an item of {self.title}", self.attribute, value, self.form.kind, self.names.title
+                f"an item of {self.store_name}",
+                self.attribute,
+                value,
+                self.form.kind,
+                self.names.title,
             )
 
     def form_of(self, name: str) -> ValueType:
@@ -215,8 +219,8 @@ class StoredDict(StoreView):
                     raise msgspec.ValidationError(f"it would come back as {key!r:.100}")
             except msgspec.DecodeError as error:
                 raise CommandError(
-                    f"{self.transaction.command} cannot use {name!r} as a key of {self.title}: "
-                    f"{error}"
+                    f"{self.transaction.command} cannot use {name!r} as a key of "
+                    f"{self.store_name}: {error}"
                 ) from None
 
     def remove(self, name: str) -> None:
@@ -238,7 +242,9 @@ class StoredDict(StoreView):
         if type(key) is not names.kind and self.transaction.rules.has_exact_values:
             key = standard(key)
         if names.is_simple and type(key) is not names.kind:
-            raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
+            raise TypeError(
+                f"keys of {self.store_name} are {names.title}, not {type(key).__name__}"
+            )
         name = names.name(key)
 
         if self.may_change_keys:
@@ -264,7 +270,7 @@ class StoredDict(StoreView):
             logger.warning(
                 "the key %.100r of %s will come back as %.100r: declare the keys' exact type",
                 key,
-                self.title,
+                self.store_name,
                 back,
             )
 
@@ -323,7 +329,7 @@ class StoredDict(StoreView):
         if not self.is_used:
             self.enter()
         if self.transaction.looks is not None:
-            self.transaction.looks.append((self.title, name))
+            self.transaction.looks.append((self.store_name, name))
         return self.exists(name)
 
     def exists(self, name: str) -> bool:
@@ -475,8 +481,8 @@ class StoredDict(StoreView):
     def _refuse_misread_key(self, name: str) -> str:
         """Return `name`, but stop `migrate` if this key was stored with another type."""
         if name not in self.set_names and name not in self.changes:
-            for reason in self.misread[self.title]:
-                if reason.startswith(f"{self.title.partition('.')[2]}.keys()"):
+            for reason in self.misread[self.store_name]:
+                if reason.startswith(f"{self.store_name.partition('.')[2]}.keys()"):
                     self.transaction.stop_migrate(Misread(reason))
         return name
 
@@ -486,7 +492,9 @@ class StoredDict(StoreView):
             return self.key_of(name)
         except (msgspec.ValidationError, ValueError) as error:
             transaction = self.transaction
-            refusal = transaction.unreadable(transaction.command, f"a key of {self.title}", error)
+            refusal = transaction.unreadable(
+                transaction.command, f"a key of {self.store_name}", error
+            )
             raise transaction.deferred(refusal) from None
 
     def warn_loop(self) -> None:
@@ -501,7 +509,7 @@ class StoredDict(StoreView):
                 "%s adds or removes keys of %s during a loop, which Python's dict does not allow; "
                 "loop over a list() of it",
                 self.transaction.command,
-                self.title,
+                self.store_name,
             )
 
     def has_due(self) -> bool:
@@ -556,7 +564,7 @@ class StoredDict(StoreView):
         """Remove the newest item and return it."""
         for key in reversed(self):
             return key, self.pop(key)
-        raise KeyError(f"{self.title} is empty")
+        raise KeyError(f"{self.store_name} is empty")
 
     def setdefault(self, key: Any, default: Any = None) -> Any:
         """The value of an item, which is set first if there is none."""
@@ -626,7 +634,7 @@ class StoredDict(StoreView):
         return self.copy() == (other.copy() if isinstance(other, StoredDict) else other)
 
     def __repr__(self) -> str:
-        return repr(self.copy()) if self.transaction.is_open else f"<{self.title}>"
+        return repr(self.copy()) if self.transaction.is_open else f"<{self.store_name}>"
 
     # Expiry
 
@@ -645,7 +653,7 @@ class StoredDict(StoreView):
         for name in self.unstated:
             if self.changes.get(name) is not None:
                 self.warned_commands.add(command)
-                warn_unstated(command, self.title, self.attribute, name in self.deadlines)
+                warn_unstated(command, self.store_name, self.attribute, name in self.deadlines)
                 return
 
     def expire(self, key: Any, seconds: float | None) -> None:
@@ -654,7 +662,7 @@ class StoredDict(StoreView):
         if isinstance(seconds, timedelta):
             raise TypeError("expire takes a number of seconds: call .total_seconds()")
         if not self.transaction.may_change():
-            raise self.transaction.refuse(f"the end of {self.title}[{name!r}]")
+            raise self.transaction.refuse(f"the end of {self.store_name}[{name!r}]")
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
 

@@ -52,11 +52,11 @@ cdef class MachineTransaction:
     @cython.locals(view=StoreView)
     cpdef commit(self)
     @cython.locals(overlay=Overlay)
-    cpdef Overlay overlay_of(self, str title)
+    cpdef Overlay overlay_of(self, str store_name)
 
 
 cdef class StoreView:
-    cdef public str title
+    cdef public str store_name
     cdef public MachineTransaction transaction
     cdef public object store
     cdef public object data

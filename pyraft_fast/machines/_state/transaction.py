@@ -122,7 +122,7 @@ class MachineTransaction:
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
         self.migrate_signal: BaseException | None = None  # see `stop_migrate`
 
-        self.views: dict[str, list[View]] = {}  # indexes and the like, by their table's title
+        self.views: dict[str, list[View]] = {}  # indexes and the like, by their table's store name
         self.parts: tuple[StoreView, ...] = ()  # the stores that the command has used
         # If the command may block, the keys of all that it has read. A change to one wakes it.
         self.looks: list[Any] | None = None
@@ -132,7 +132,7 @@ class MachineTransaction:
         self.feed: Any = None  # the change feed, once it has a reader
         self.assignments: Any = None  # an `Assignments`, once the command has replaced a whole dict
 
-        # The write pipeline sets these two: the overlays by title, and a list for a call's changes.
+        # The write pipeline sets these two: each store's overlay, and a list for a call's changes.
         self.overlays: dict[str, Overlay] | None = None
         self.captured: list[StoreChange] | None = None
 
@@ -253,7 +253,7 @@ class MachineTransaction:
         for view in self.parts:
             if view.changes or view.deadlines:
                 if databases.is_digesting:
-                    databases.change(view.title, self.command, view.put)
+                    databases.change(view.store_name, self.command, view.put)
                 else:
                     view.put(view.store)
 
@@ -274,12 +274,12 @@ class MachineTransaction:
                 self.unknown.note_plain(form, value)
         return self.unknown
 
-    def overlay_of(self, title: str) -> Overlay:
+    def overlay_of(self, store_name: str) -> Overlay:
         """Return the overlay of a store, which is created on first use. `overlays` must be set."""
         overlays: Any = self.overlays
-        overlay: Overlay | None = overlays.get(title)
+        overlay: Overlay | None = overlays.get(store_name)
         if overlay is None:
-            overlay = overlays[title] = Overlay(self.databases.enter(title))
+            overlay = overlays[store_name] = Overlay(self.databases.enter(store_name))
         return overlay
 
     def deferred(self, error: Exception) -> Exception:
@@ -327,16 +327,16 @@ class StoreView:
     from the log, on a node whose program lacks the machine.
     """
 
-    def __init__(self, title: str, transaction: MachineTransaction) -> None:
-        self.title = title
+    def __init__(self, store_name: str, transaction: MachineTransaction) -> None:
+        self.store_name = store_name
         self.transaction = transaction
-        self.store = transaction.databases.enter(title)
+        self.store = transaction.databases.enter(store_name)
         self.data: Any = self.store.data
         self.ends: Any = self.store.deadlines  # the deadlines in the store
         self.is_simple = False  # all values are stored as they are
         self.simple_kind: Any = None  # their class, if so
 
-        # `_versions` sets the next three. In the first two, the title stands for all items.
+        # `_versions` sets the next three. In the first two, the store name stands for all items.
         # `retyped` items may not be written yet, because other nodes declare another type.
         self.retyped: set[str] = set()
         # `migrate` may replace these items but not read them. Each comes with the reasons.
@@ -353,12 +353,12 @@ class StoreView:
         self.removed: set[str] = set()  # if they are set again, they move to the end
         self.updated: set[str] = set()  # the items that it has read, for the rule in `expiry`
 
-        self.views = transaction.views.setdefault(title, [])
+        self.views = transaction.views.setdefault(store_name, [])
         self.conversion: Any = None  # while some items still have an earlier version's type
         # The items may lack a field whose default is generated; see `_versions.completion`.
         self.is_incomplete = False
         self.first_defaults: Any = None  # a `FirstDefaults`, if this class has changed a default
-        self.key: Any = title  # wakes blocked callers that looked at all items
+        self.key: Any = store_name  # wakes blocked callers that looked at all items
         self.alone = (self,)  # spares most commands a new tuple for `transaction.parts`
         self.overlay: Overlay | None = None  # while a call in the write pipeline uses this store
         self.remembered: set[int] = set()  # the ids of the values that `remember` has kept
@@ -440,12 +440,13 @@ class StoreView:
         transaction = self.transaction
         if not transaction.is_open:
             raise RuntimeError(
-                f"{self.title} can be used by the commands of its machine alone, while they run"
+                f"{self.store_name} can be used by the commands of its machine alone, "
+                "while they run"
             )
         if self.ends:
-            transaction.databases.enter(self.title)  # sets the store's clock to the command's time
+            transaction.databases.enter(self.store_name)  # sets its clock to the command's time
         if transaction.overlays is not None:
-            self.overlay = transaction.overlay_of(self.title)
+            self.overlay = transaction.overlay_of(self.store_name)
         transaction.parts += self.alone
         self.is_used = True
 
@@ -467,7 +468,7 @@ class StoreView:
         if not self.is_used:
             self.enter()
         if self.transaction.looks is not None:
-            self.transaction.looks.append((self.title, name))
+            self.transaction.looks.append((self.store_name, name))
         if self.transaction.savepoint is not None:
             self.transaction.savepoint.note(self, name)
 
@@ -477,7 +478,7 @@ class StoreView:
         Raises TryAgain if this release cannot read the value, or not yet.
         """
         if self.misread and name not in self.changes:
-            for reason in self.misread.get(name) or self.misread.get(self.title) or []:
+            for reason in self.misread.get(name) or self.misread.get(self.store_name) or []:
                 self.transaction.stop_migrate(Misread(reason))
 
         form = self.codec_of(name)
@@ -493,12 +494,14 @@ class StoreView:
             is_inner_read = savepoint is not None and savepoint.is_read
             stores_default = self.overlay is not None and not form.is_fixed and not is_inner_read
             if not stores_default:
-                self.refuse_incomplete(f"{self.title}[{name!r}]", name)
+                self.refuse_incomplete(f"{self.store_name}[{name!r}]", name)
 
         if self.overlay is not None:
             if notes.has_unknown or (self.transaction.has_unknown and form.has_records):
                 # Decoding it again spares all other writes the bookkeeping.
-                value = self.transaction.track_unknown().fetch((self.title, name), form, stored)
+                value = self.transaction.track_unknown().fetch(
+                    (self.store_name, name), form, stored
+                )
             elif form.is_fixed and form.has_records and self.transaction.keeps_fetched:
                 self.transaction.fetched.append((form, value))
 
@@ -534,7 +537,7 @@ class StoreView:
     def unreadable(self, name: str, error: Exception) -> Exception:
         """The error for an item that cannot be decoded."""
         transaction = self.transaction
-        return transaction.unreadable(transaction.command, f"{self.title}[{name!r}]", error)
+        return transaction.unreadable(transaction.command, f"{self.store_name}[{name!r}]", error)
 
     def refuse_incomplete(self, item: str, name: str | None = None) -> None:
         """Have the generated default of an item stored, and raise TryAgain until it is.
@@ -600,12 +603,12 @@ class StoreView:
         if not self.is_used:
             self.enter()
         if not self.transaction.may_change():
-            raise self.transaction.refuse(f"{self.title}[{name!r}]")
+            raise self.transaction.refuse(f"{self.store_name}[{name!r}]")
 
-        if self.retyped and self.overlay is not None and self.retyped & {name, self.title}:
+        if self.retyped and self.overlay is not None and self.retyped & {name, self.store_name}:
             error = TryAgain(
                 f"'{self.transaction.command}' was not executed: this release has another type "
-                f"for {self.title}[{name!r}], which it can store once all nodes run it"
+                f"for {self.store_name}[{name!r}], which it can store once all nodes run it"
             )
             raise self.transaction.deferred(error)
 
@@ -627,8 +630,8 @@ class StoreView:
             return self._encode_for_log(form, name, value, before)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
-                f"{self.transaction.command} cannot store {self.title}[{name!r}] as {form.title}: "
-                f"{explained(error)}"
+                f"{self.transaction.command} cannot store {self.store_name}[{name!r}] "
+                f"as {form.title}: {explained(error)}"
             ) from None
 
     def _encode(self, form: ValueType, value: Any, before: Any) -> Any:
@@ -649,7 +652,7 @@ class StoreView:
         # This is no `else`, because encoding can set `has_unknown`. After
         # `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
         if form.has_records and self.transaction.has_unknown:
-            place = (self.title, name)
+            place = (self.store_name, name)
             is_new = name in self.removed
             is_legacy = not self.transaction.rules.has_exact_values
             stored = self.transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
@@ -680,7 +683,7 @@ class StoreView:
         """Look for unknown fields in an item that the write replaces, and need not have fetched."""
         transaction = self.transaction
         notes = self.transaction.fetching
-        if transaction.has_unknown and (self.title, name) in transaction.unknown.items:
+        if transaction.has_unknown and (self.store_name, name) in transaction.unknown.items:
             return
         stored = self.found(name)
         if stored is None:
@@ -692,7 +695,7 @@ class StoreView:
         except msgspec.ValidationError:  # an item that cannot be read can still be replaced
             return
         if notes.has_unknown or transaction.has_unknown:
-            transaction.track_unknown().fetch((self.title, name), form, stored)
+            transaction.track_unknown().fetch((self.store_name, name), form, stored)
 
     def settle(self) -> None:
         """Add the held values that have changed to `changes`. Raises CommandError."""
@@ -725,7 +728,7 @@ class StoreView:
         removed: Collection[str] = NO_NAMES
         if self.removed:  # handed over, since `clear` may have put a million names there
             removed, self.removed = self.removed, set()
-        captured.append(store_change(self.title, changes, deadlines, removed))
+        captured.append(store_change(self.store_name, changes, deadlines, removed))
 
         # A converted value that still waits in the spare store would hide the one written here.
         if self.conversion is not None and changes:
@@ -744,7 +747,9 @@ class StoreView:
             self.removed.update(self.data)  # so that `take` reports each of them
             self.changes.update(dict.fromkeys(filterfalse(kept.__contains__, self.data)))
         if flushes:
-            transaction.databases.change(self.title, "machines", lambda store: store.flush(True))
+            transaction.databases.change(
+                self.store_name, "machines", lambda store: store.flush(True)
+            )
             for derived in self.views:
                 derived.restart()
 
@@ -755,7 +760,7 @@ class StoreView:
 
     def put(self, store: Store) -> None:
         """Store the changes of a write that every node runs, and add them to its digest."""
-        self.transaction.outcome.add_items(self.title, self.changes, self.deadlines)
+        self.transaction.outcome.add_items(self.store_name, self.changes, self.deadlines)
         self._write(store)
         if self.conversion is not None:
             self.conversion.written(self.changes)
@@ -800,7 +805,7 @@ class StoreView:
             return
         for name in names:
             tracker.listeners.touch(self.key)
-            tracker.listeners.touch((self.title, name))
+            tracker.listeners.touch((self.store_name, name))
 
     def expired(self, name: str) -> None:
         """Report an expired item to views, the change feed and blocked callers."""

@@ -73,7 +73,7 @@ class View:
                 self._missed = set()
                 self._steps = self._all_steps(self._missed)
                 jobs = self.table.store.background_jobs
-                jobs.indexing[self] = self.table.title
+                jobs.indexing[self] = self.table.store_name
                 jobs.add(self._step)
 
     def restart(self) -> None:
@@ -132,7 +132,7 @@ class View:
             self.start()
             is_large = len(table.data) > thresholds.read_indexed_items_max
             if is_large and not table.transaction.is_write and table.store.background_jobs.wake:
-                error = TryAgain(f"this node is still indexing {table.title}")
+                error = TryAgain(f"this node is still indexing {table.store_name}")
                 raise table.transaction.deferred(error)
             while self._step():
                 continue
@@ -202,7 +202,7 @@ class Spellings(View):
                 logger.warning(
                     "%s has several keys that equal %.100s in this release, so a lookup finds only "
                     "one of them, and a copy of the dict loses the others",
-                    table.title,
+                    table.store_name,
                     name,
                 )
 

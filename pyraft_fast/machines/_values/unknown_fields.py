@@ -47,9 +47,9 @@ FROM_EQUAL: Final = "comes from an equal record"
 
 
 class Notice(NamedTuple):
-    """A warning about one unknown field of a new record, which was stored in the table `title`."""
+    """A warning about one unknown field of a new record, which was stored in `store_name`."""
 
-    title: str
+    store_name: str
     class_name: str
     field: FieldName
     outcome: str
@@ -174,10 +174,10 @@ class UnknownFields:
         if unknown is None:
             unknown, source = self._of_equal(codec, record), FROM_EQUAL
 
-        title, key = self._place or ("", "")
+        store_name, key = self._place or ("", "")
         for name in self._names.get(codec.cls) or self._names[dict]:
             outcome = source if name in unknown else LOST
-            self._notices.setdefault(Notice(title, codec.cls.__name__, name, outcome), key)
+            self._notices.setdefault(Notice(store_name, codec.cls.__name__, name, outcome), key)
         return unknown
 
     def _of_replaced(self, codec: RecordCodec, record: Any) -> Fields | None:
@@ -235,7 +235,7 @@ class UnknownFields:
             count = self._counts[command, notice]
             if count.bit_count() > 1:
                 continue
-            where = f"{notice.title}[{key!r:.100}]" if notice.title else "a timer"
+            where = f"{notice.store_name}[{key!r:.100}]" if notice.store_name else "a timer"
             logger.warning(
                 "%s has stored a new %s in %s. The field %r, which this release does not know, %s "
                 "(%d so far). To keep a record's own fields, change it in place",

@@ -45,7 +45,7 @@ Terms
 -----
 - The class *in charge* is the one whose version the state has. It is *shared* once all nodes have
   announced it, and *recorded* once the catalog describes it.
-- A *table* is a dict of a machine, and has its own store, with a *title* such as "shop.orders". The
+- A *table* is a dict of a machine, and has its own store, with a name such as "shop.orders". The
   other fields are *single values*, and share one store. An item's *name* is its key as stored.
 - A `Shape` is a parsed class, whose `steps` are its `@converts` functions. A `form` is a
   `ValueType`, which decodes stored values with `fetch` and encodes them with `keep`.

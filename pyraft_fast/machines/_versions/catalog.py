@@ -35,7 +35,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     # The tables whose converted values are not all in place, with their progress up to 2**32.
     converting: dict[str, int] = {}
     is_frozen: bool = False  # writes are refused while the leader runs `migrate`
-    spare: list[str] = []  # the titles of the stores whose spare store is in use
+    spare: list[str] = []  # the names of the stores whose spare store is in use
     needs: dict[str, int] = {}  # the versions of other machines that this version came with
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the last step failed
@@ -120,8 +120,10 @@ def entry_of(databases: Databases[Store], machine: str) -> CatalogEntry:
 
 def stores_of(databases: Databases[Store], machine: str) -> list[Store]:
     """The stores with a machine's fields and tables, whichever class wrote them."""
-    titles = [title for title in databases.titles_of(machine) if "@" not in title]
-    return [*map(databases.enter, sorted(titles))]
+    store_names = [
+        store_name for store_name in databases.store_names_of(machine) if "@" not in store_name
+    ]
+    return [*map(databases.enter, sorted(store_names))]
 
 
 def stored_version(databases: Databases[Store], machine: str) -> int:

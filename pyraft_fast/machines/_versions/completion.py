@@ -24,7 +24,7 @@ from pyraft_fast.machines._versions.release import Release
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB
 HASH_BYTES: Final = 16
-# A page is the work for one log entry: the number of items looked at so far, the store's title, and
+# A page is the work for one log entry: the number of items looked at so far, the store's name, and
 # a flat list of (name, old value, new value). With the old value, `steps` can skip an item that a
 # command has written while the page was on its way.
 Page: TypeAlias = tuple[int, str, list[Any]]
@@ -66,7 +66,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
             items += [name, hashed(stored) if is_hashed else stored, completed]
             size += len(name) + len(stored) + len(completed)
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
-            yield count, view.title, items
+            yield count, view.store_name, items
             items = []
             size = 0
 

@@ -23,7 +23,7 @@ class Conversion:
     """A table after the switch, while some of its values are still in the spare store."""
 
     def __init__(self, table: StoredDict) -> None:
-        self.spare = table.transaction.databases.enter(table.title + SPARE)
+        self.spare = table.transaction.databases.enter(table.store_name + SPARE)
 
     def current(self, name: str, stored: Any) -> Any:
         """A stored value as the new version stores it."""
@@ -37,7 +37,7 @@ class Conversion:
 
 
 class Converter(Conversion):
-    """The leader's work on a table before the switch. `source` is the title of the old table.
+    """The leader's work on a table before the switch. `source` names the old table's store.
 
     For a large table, the driver calls `follow`, and then sends what `take` returns through the
     log. `follow` registers us among the table's indexes, so we hear of each write, and have the

@@ -36,7 +36,9 @@ from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.release import Release
 
 
-def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, name: str) -> Any:
+def converted(
+    step: FieldMigration, form: ValueType, stored: Any, store_name: str, name: str
+) -> Any:
     """The stored form of an old value after its conversion. Raises CommandError."""
     try:
         notes = noting()
@@ -48,7 +50,7 @@ def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, na
         raise
     except BaseException as error:  # SystemExit too
         raise CommandError(
-            f"{step.function.__name__} cannot convert {title}[{name!r}]: "
+            f"{step.function.__name__} cannot convert {store_name}[{name!r}]: "
             f"{type(error).__name__}: {explained(error)}"
         ) from error
 

@@ -83,11 +83,11 @@ class DefaultWriter:
         if view.conversion is not None:  # the store still has an earlier version's items
             return
 
-        loop, machine = self._cluster.loop, view.title.partition(".")[0]
+        loop, machine = self._cluster.loop, view.store_name.partition(".")[0]
         version = stored_version(view.transaction.databases, machine)
-        for _, title, items in pages(view, names, is_urgent=True):
+        for _, store_name, items in pages(view, names, is_urgent=True):
             if items:
-                self._cluster.propose([MIGRATE, machine, version, DEFAULTS_STEP, title, items])
+                self._cluster.propose([MIGRATE, machine, version, DEFAULTS_STEP, store_name, items])
             lost_at = loop.time() + LOST_SECONDS
             yield
             while _is_awaited(view, items):

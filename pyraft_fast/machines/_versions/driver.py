@@ -302,13 +302,15 @@ class MigrationDriver:
                 for page in child.results():
                     yield from self._send_page(release, field, *page)
 
-    def _send_page(self, release: Release, field: str, done: int, title: str, items: Any) -> Job:
+    def _send_page(
+        self, release: Release, field: str, done: int, store_name: str, items: Any
+    ) -> Job:
         """Submit a page from `completion`. Raises TryAgain if the classes have changed."""
         schema = self._lineage.entry.schema
         count = max(len(release.part_of(field).data), 1)
         self.progress = f"filling {field}: {min(done / count, 1):.0%}"
         if items:
-            yield from self._submit(MIGRATE, "fill", title, items)
+            yield from self._submit(MIGRATE, "fill", store_name, items)
         else:
             yield POLL_SECONDS
         may_go_on = self.is_shared(release) or field in self._unblocked
@@ -370,7 +372,9 @@ class MigrationDriver:
                     items += [key, stored, None]  # the deadline stays with the old item
                     size += len(key) + size_of(stored)
 
-            yield from self._submit(MIGRATE, "load", migration.release.tables[name].title, items)
+            yield from self._submit(
+                MIGRATE, "load", migration.release.tables[name].store_name, items
+            )
             if not self.is_shared(migration.release):
                 raise TryAgain
 
@@ -460,10 +464,10 @@ class MigrationDriver:
         leases.note_fork()
         with closing(self._fork(partial(export, migration, CHUNK_BYTES))) as child:
             yield from self._join(child, migration.release, leases.extend_if_due)
-            for title, items in child.results():
+            for store_name, items in child.results():
                 yield from leases.extend_if_due()
-                leases.catch_up(title, items)
-                yield from self._submit(MIGRATE, "load", title, items)
+                leases.catch_up(store_name, items)
+                yield from self._submit(MIGRATE, "load", store_name, items)
 
         yield from self._await_others(PREPARED, leases.extend_if_due)
         yield from self._switch(migration.release, MIGRATE, "replace", entry.encode(), {})

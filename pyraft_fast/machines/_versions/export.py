@@ -23,24 +23,26 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
     """Run a migration, and yield the arguments of its `load` steps. Raises CommandError."""
     plan = migration.plan
     databases = plan.lineage.transaction.databases
-    changes = {change.title: change for change in migration.compute_large()}
-    converters = {plan.title(name): converter for name, converter in migration.conversions.items()}
+    changes = {change.store_name: change for change in migration.compute_large()}
+    converters = {
+        plan.store_name(name): converter for name, converter in migration.conversions.items()
+    }
 
-    # A converter may move a table to another field, which swaps their stores. This maps the title
+    # A converter may move a table to another field, which swaps their stores. This maps the name
     # of each such store to the one that has its old items.
     sources: dict[str, str] = {}
     for first, other in plan.renames:
         sources[first], sources[other] = sources.get(other, other), sources.get(first, first)
 
     for store in stores_of(databases, plan.lineage.name):
-        title = str(store.number)
-        if title in plan.dropped:
-            yield title, []
-        elif title in changes or title in converters or title in sources:
-            old = databases.enter(sources.get(title, title))
-            change = changes.get(title) or store_change(title, {}, {}, ())
-            for page in _pages(_items_after(old, converters.get(title), change), page_bytes):
-                yield title, page
+        store_name = str(store.number)
+        if store_name in plan.dropped:
+            yield store_name, []
+        elif store_name in changes or store_name in converters or store_name in sources:
+            old = databases.enter(sources.get(store_name, store_name))
+            change = changes.get(store_name) or store_change(store_name, {}, {}, ())
+            for page in _pages(_items_after(old, converters.get(store_name), change), page_bytes):
+                yield store_name, page
 
 
 def _items_after(old: Store, converter: Converter | None, change: StoreChange) -> Iterator[Item]:

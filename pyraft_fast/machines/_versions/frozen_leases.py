@@ -34,13 +34,17 @@ class FrozenLeases:
         self._since_fork_ms = 0  # the sum of those that the child process has not seen
 
         # The `Leases` tables of the stored version, and those of the new class.
-        self._titles: set[str] = set()
+        self._store_names: set[str] = set()
         transaction = plan.lineage.transaction
         if transaction.current_rules().extends_frozen_leases:
             stored = transaction.databases.enter(ttl_pause.TABLES).data
             tables = plan.release.tables.values()
-            self._titles = {title for title in stored if title.startswith(plan.title(""))}
-            self._titles |= {table.title for table in tables if isinstance(table, PausedTtlTable)}
+            self._store_names = {
+                store_name for store_name in stored if store_name.startswith(plan.store_name(""))
+            }
+            self._store_names |= {
+                table.store_name for table in tables if isinstance(table, PausedTtlTable)
+            }
 
     def extend_if_due(self) -> Job:
         """Extend the leases if the last extension is nearly used up.
@@ -48,9 +52,9 @@ class FrozenLeases:
         Run this as soon as the machine is frozen, and then between all other steps.
         """
         behind_seconds = self._now() - self._covered_until
-        if self._titles and behind_seconds > -MARGIN_SECONDS:
+        if self._store_names and behind_seconds > -MARGIN_SECONDS:
             gap_ms = STEP_MS + max(0, round(1000 * behind_seconds))
-            yield from self._submit(MIGRATE, "extend", sorted(self._titles), gap_ms)
+            yield from self._submit(MIGRATE, "extend", sorted(self._store_names), gap_ms)
             self._covered_until += gap_ms / 1000
             self._since_fork_ms += gap_ms
 
@@ -58,12 +62,12 @@ class FrozenLeases:
         """Call this just before forking the child, which copies the deadlines as they are now."""
         self._since_fork_ms = 0
 
-    def catch_up(self, title: str, items: list[Any]) -> None:
+    def catch_up(self, store_name: str, items: list[Any]) -> None:
         """Add the extensions since the fork to a page from the child, in place.
 
         `items` is a flat list of (name, value, deadline).
         """
-        if title in self._titles:
+        if store_name in self._store_names:
             items[2::3] = [
                 None if end is None else end + self._since_fork_ms for end in items[2::3]
             ]

@@ -511,7 +511,7 @@ class Lineage:
         retyped = self._retyped(release)
         release.machine._fields.retyped = retyped - release.tables.keys()
         for name, table in release.tables.items():
-            table.retyped = {table.title} if name in retyped else set()
+            table.retyped = {table.store_name} if name in retyped else set()
 
     def _problems(self, release: Release) -> list[str]:
         """Return why a class would misread the state of its own version, or calls made for it."""

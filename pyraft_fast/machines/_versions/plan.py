@@ -38,16 +38,16 @@ class Plan:
         self.drops = release.shape.drops
         self.runs_migrate = release.runs_migrate(self.source)
 
-        # The titles of the stores to empty, and the pairs to swap for tables that change fields.
-        self.dropped = [self.title(name) for name in self.drops]
+        # The names of the stores to empty, and the pairs to swap for tables that change fields.
+        self.dropped = [self.store_name(name) for name in self.drops]
         self.renames = [
-            [self.title(name), self.title(step.source)]
+            [self.store_name(name), self.store_name(step.source)]
             for name, step in sorted(self.steps.items())
             if name in release.tables and step.source != name
         ]
 
-    def title(self, field: str) -> str:
-        """The title of a table's store."""
+    def store_name(self, field: str) -> str:
+        """The name of a table's store."""
         return f"{self.lineage.name}.{field}"
 
     def holds(self, field: str) -> bool:

@@ -221,7 +221,7 @@ class Registry(MachineVersions):
         """The reply to RAFT.TIMERS for one field. Raises CommandError or TryAgain."""
 
         def look(table: Any) -> list[Any]:
-            return [table.listing(which)] if table.title == field else []
+            return [table.listing(which)] if table.store_name == field else []
 
         for _, page in self._read_timers(look, is_strict=True):
             return page

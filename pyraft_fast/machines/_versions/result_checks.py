@@ -59,7 +59,7 @@ def check_timers(plan: Plan) -> None:
         for command in sorted(waiting.keys() - kept):
             advice = f"mark it since={plan.source} if its arguments mean the same"
             raise CommandError(
-                f"{waiting[command]:,} of the timers in {table.title} wait for {command!r} of "
+                f"{waiting[command]:,} of the timers in {table.store_name} wait for {command!r} of "
                 f"version {plan.source}; {advice if command in shape.methods else 'keep it'}, "
                 f"or {converting}"
             )

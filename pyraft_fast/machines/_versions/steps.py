@@ -117,7 +117,7 @@ class MigrationSteps:
 
     # Storing defaults; see `completion`
 
-    def fill(self, title: str, items: list[Any]) -> CatalogEntry:
+    def fill(self, store_name: str, items: list[Any]) -> CatalogEntry:
         """Replace values by their complete form, unless a command has written them since.
 
         `items` is a flat list of (name, old value or its hash, new value).
@@ -128,12 +128,12 @@ class MigrationSteps:
                 if is_unchanged(store.data.get(name), old):
                     store.data.keep(name, new)
 
-        self._databases.change(title, MIGRATE, put)
-        for view in self._transaction.views.get(title, ()):
+        self._databases.change(store_name, MIGRATE, put)
+        for view in self._transaction.views.get(store_name, ()):
             view.update(items[::3])
         return self._entry
 
-    def _store_defaults(self, version: int, title: str, items: list[Any]) -> None:
+    def _store_defaults(self, version: int, store_name: str, items: list[Any]) -> None:
         """Apply a `fill` that any node may send for its reads; see `default_writer`.
 
         It leaves the serial alone. Otherwise each one would void the leader's step that is under
@@ -141,7 +141,7 @@ class MigrationSteps:
         """
         if version == stored_version(self._databases, self._machine) and not self._entry.is_frozen:
             outdate(self._transaction.store)
-            self.fill(title, items)
+            self.fill(store_name, items)
 
     def filled(self, field: str, has_generated: bool, *dropped: str) -> CatalogEntry:
         """Record that a field has all its defaults, and that the paths in `dropped` are deleted.
@@ -177,14 +177,14 @@ class MigrationSteps:
         if self._machine in self._lineages:
             self._lineages[self._machine].stop_views()
 
-        for title, items in values.items():
-            self._databases.enter(title + SPARE).data.update(items)
+        for store_name, items in values.items():
+            self._databases.enter(store_name + SPARE).data.update(items)
         for first, other in renames:
             swap(self._databases, first, other)
         store_changes()
         # Dropped tables become empty at once, and `discard` frees their items later.
-        for title in entry.spare:
-            swap(self._databases, title, title + SPARE)
+        for store_name in entry.spare:
+            swap(self._databases, store_name, store_name + SPARE)
 
         self._commands = {}
         for table in entry.converting if is_all else ():
@@ -196,8 +196,8 @@ class MigrationSteps:
 
         The entry records the progress as a number up to END, at which the table is done.
         """
-        title = f"{self._machine}.{table}"
-        spare = self._databases.enter(title + SPARE)
+        store_name = f"{self._machine}.{table}"
+        spare = self._databases.enter(store_name + SPARE)
 
         def put(store: Store) -> int:
             for _ in range(min(len(spare.data), count)):
@@ -206,15 +206,18 @@ class MigrationSteps:
                     store.data.keep(name, stored)
             return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
 
-        cursors = {**self._entry.converting, table: self._databases.change(title, MIGRATE, put)}
+        cursors = {
+            **self._entry.converting,
+            table: self._databases.change(store_name, MIGRATE, put),
+        }
         if not spare.data:
             spare.flush()
         return self._entry.but(converting={name: at for name, at in cursors.items() if at < END})
 
     # Replacing the state by one that the leader has computed
 
-    def load(self, title: str, items: list[Any]) -> CatalogEntry:
-        """Add items to a spare store, which holds the next contents of the store `title`.
+    def load(self, store_name: str, items: list[Any]) -> CatalogEntry:
+        """Add items to a spare store, which holds the next contents of the store `store_name`.
 
         They come as one flat list of (name, value, deadline), because a list for each item would
         set off full garbage collections.
@@ -224,14 +227,14 @@ class MigrationSteps:
             for name, stored, deadline in zip(items[::3], items[1::3], items[2::3], strict=True):
                 store.load_thawed(name, stored, deadline)
 
-        self._databases.change(title + SPARE, MIGRATE, put)
-        return self._entry.but(spare=sorted({*self._entry.spare, title}))
+        self._databases.change(store_name + SPARE, MIGRATE, put)
+        return self._entry.but(spare=sorted({*self._entry.spare, store_name}))
 
-    def extend(self, titles: list[str], gap_ms: int) -> CatalogEntry:
+    def extend(self, store_names: list[str], gap_ms: int) -> CatalogEntry:
         """Extend the leases in these tables, and in their next contents; see `frozen_leases`."""
-        for title in titles:
-            ttl_pause.register(self._databases, title)
-            for store in map(self._databases.enter, (title, title + SPARE)):
+        for store_name in store_names:
+            ttl_pause.register(self._databases, store_name)
+            for store in map(self._databases.enter, (store_name, store_name + SPARE)):
                 ttl_pause.extend_store(store, gap_ms, self._transaction.store.now_ms)
         return self._entry
 
@@ -239,8 +242,8 @@ class MigrationSteps:
         """Put the loaded contents and the new version in charge."""
         if not self._entry.is_frozen:  # another leader has called the migration off
             return self._entry
-        for title in self._entry.spare:
-            swap(self._databases, title, title + SPARE)
+        for store_name in self._entry.spare:
+            swap(self._databases, store_name, store_name + SPARE)
         self._commands = commands
         return decode(data).but(spare=self._entry.spare)
 
