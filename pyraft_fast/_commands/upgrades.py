@@ -123,6 +123,10 @@ class MachineVersions:
         """
         return {}
 
+    def summaries(self) -> list[dict[str, Any]]:
+        """The `name`, `version` and number of dict `items` of each machine, without its timers."""
+        return []
+
     def watch_timers(self, changed: Callable[[], object]) -> None:
         """Call `changed` whenever a timer is stored or removed."""
 

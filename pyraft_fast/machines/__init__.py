@@ -26,7 +26,7 @@ Each folder imports only those above it:
 
 The modules beside them connect machines to a node. `_machines` registers the classes, and
 `_command` puts their methods into the handler table. `_changes` implements `node.changes` and
-`node.until`, and `_preview` shows the state on the status page.
+`node.until`. `_preview` shows the state on the status page, and `_state_report` in RAFT.STATE.
 
 These words recur:
 

@@ -22,6 +22,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 from pyraft_fast._commands.state.results import store_change
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import Words
 from pyraft_fast._legacy.machines.earlier_rules import rules_of
 from pyraft_fast._legacy.machines.levels import EarlierLevels
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
@@ -37,6 +38,7 @@ from pyraft_fast.machines._preview import preview
 from pyraft_fast.machines._state.attributes import reset_caches
 from pyraft_fast.machines._state.tables import StoredFields
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.machines._state_report import report_state
 from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.registry import Registry
@@ -290,6 +292,10 @@ class Machines:
         """
         words[0] = self.pinned_names[words[0]]
         return submit(words)
+
+    def report_state(self, words: Words) -> str:
+        """The reply to RAFT.STATE. Call it in a read."""
+        return report_state(self.versions.lineages, self.reading, words)
 
     def preview(self, name: str, part: str, offset: int, key: str | None) -> Any:
         """Some of a machine's state, for the status page. Call it in a read."""

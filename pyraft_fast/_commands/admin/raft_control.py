@@ -206,6 +206,24 @@ def do_versions(node: AdminHost, words: Words) -> object:
     return node.machines.versions.report()
 
 
+@COMMANDS.read(
+    "RAFT.STATE key [field] [FROM offset|ITEM name]",
+    "0.4.0",
+    "Shows the state of a typed machine as JSON.",
+    group="cluster",
+    most=4,
+    pages=True,
+    acl=ADMIN,
+    has_slot=False,
+)
+def do_state(node: AdminHost, words: Words) -> str:
+    """It bypasses the machine's own reads, so it counts as an admin command.
+
+    The caller also needs read access to the machine's name as a key.
+    """
+    return node.machines.report_state(words)
+
+
 @COMMANDS.local(
     "RAFT.BACKUP [name offset]",
     "0.2.0",

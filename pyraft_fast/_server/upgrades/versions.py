@@ -34,7 +34,6 @@ from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
 from pyraft_fast._commands.acl.entries import do_change as do_change_users
 from pyraft_fast._commands.acl.users import DELETE as DELETE_USERS
 from pyraft_fast._commands.acl.users import SET as SET_USER
-from pyraft_fast._commands.admin.machine_state import summaries
 from pyraft_fast._commands.admin.shared_settings import SHARE, do_share
 from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
@@ -834,7 +833,7 @@ class Versions:
         return {
             "level": agreement.level,
             "level_known": LEVEL,
-            "machines": summaries(self.host),
+            "machines": self.machines.summaries(),
             **self.machines.standing(),
             "processors": sorted({PROCESSOR, *processors} - {""}),
             "commands_refused": refused[:NAMES_SHOWN],

@@ -370,6 +370,14 @@ class Registry(MachineVersions):
         driver = self._drivers.get(machine)  # none before the node serves
         return driver is not None and driver.is_shared(self.lineages[machine].newest)
 
+    def summaries(self) -> list[dict[str, Any]]:
+        summaries = []
+        for name, lineage in sorted(self.lineages.items()):
+            tables, timers = lineage.newest.tables, lineage.newest.shape.timers
+            count = sum(len(table.data) for field, table in tables.items() if field not in timers)
+            summaries.append({"name": name, "version": lineage.active, "items": count})
+        return summaries
+
     def report(self) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""
         nodes = self.cluster.machine_offers()

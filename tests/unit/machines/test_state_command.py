@@ -12,9 +12,9 @@ import pytest
 from pydantic import BaseModel
 
 from pyraft_fast import Machine, write
-from pyraft_fast._commands.admin.machine_state import PAGE_BYTES, VALUE_BYTES_MAX
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state_report import PAGE_BYTES, VALUE_BYTES_MAX
 from pyraft_fast.testing import Cluster
 
 

@@ -1,69 +1,45 @@
-"""RAFT.STATE: shows the state of a typed machine as JSON, for people to look at.
+"""Builds the reply to RAFT.STATE: the state of a machine as JSON, for people to look at.
 
-It bypasses the machine's own reads, so it counts as an admin command, and needs read access to the
-machine's name as a key.
+The command is declared in `_commands.admin.raft_control`, because every `BaseWorker` has it and
+ACL rules may name it, even where no machine exists.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
 from pyraft_fast._base.limits import KIB
-from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.spec import ADMIN, Commands
 from pyraft_fast._commands.words import Words, option, positive, syntax_error
 from pyraft_fast._native._elements import keys_at
 from pyraft_fast._output.redaction import MASK
 from pyraft_fast.errors import CommandError
-
-COMMANDS: Final = Commands("cluster")
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.timers import TimerTable
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.lineage import Lineage
 
 OVERVIEW_ITEMS: Final = 10  # of each dict, when all fields are shown
 PAGE_ITEMS: Final = 100
 PAGE_BYTES: Final = 256 * KIB  # a page ends early after this much
 VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
 
-
-def summaries(node: object) -> list[dict[str, Any]]:
-    """The name, version and number of dict items of each of a node's machines, without timers."""
-    machines = getattr(node, "machines", None)
-    lineages = {} if machines is None else machines.versions.lineages
-    return [
-        {
-            "name": name,
-            "version": lineage.active,
-            "items": sum(
-                len(table.data)
-                for field, table in lineage.newest.tables.items()
-                if field not in lineage.newest.shape.timers
-            ),
-        }
-        for name, lineage in sorted(lineages.items())
-    ]
+# `Machines.reading`, which wraps a function so that it runs like one of a machine's reads.
+Reading: TypeAlias = Callable[[type[Machine], Callable[[Machine], Any]], Callable[[], Any]]
 
 
-@COMMANDS.read(
-    "RAFT.STATE key [field] [FROM offset|ITEM name]",
-    "0.4.0",
-    "Shows the state of a typed machine as JSON.",
-    most=4,
-    pages=True,
-    acl=ADMIN,
-    has_slot=False,
-)
-def do_state(node: AdminHost, words: Words) -> str:
+def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words) -> str:
     """Return `{"machine", "version", "fields"}`. Each field has its `type`, and its `value` if set.
 
     A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page
     or 0. A page is as current as any read, so items that are removed between two pages shift the
     rest. The first page of several may have `stored`, which says where a backup has the dict.
     """
-    lineages = node.machines.versions.lineages
     name = str(words[1])
     if name not in lineages:
         known = ", ".join(sorted(lineages)) or "none"
@@ -90,7 +66,7 @@ def do_state(node: AdminHost, words: Words) -> str:
         else:
             item = words[4]
 
-    def state(machine: Any) -> dict[str, Any]:
+    def state(machine: Machine) -> dict[str, Any]:
         return {
             field: _table(vars(machine)[field], offset, most, item)
             if field in tables
@@ -98,15 +74,16 @@ def do_state(node: AdminHost, words: Words) -> str:
             for field in fields
         }
 
-    shown = node.machines.reading(shape.kind, state)()
+    shown = reading(shape.kind, state)()
     if len(words) == 3 and shown[fields[0]].get("next"):
         shown[fields[0]] |= _stored(lineages[name], fields[0])
     return json.dumps({"machine": name, "version": shape.version, "fields": shown})
 
 
-def _stored(lineage: Any, attribute: str) -> dict[str, Any]:
+def _stored(lineage: Lineage, attribute: str) -> dict[str, Any]:
     """The store of a dict in a backup, if a reader without the program would find these values."""
-    entry, table = lineage.entry, vars(lineage.newest.machine)[attribute]
+    entry = lineage.entry
+    table: StoredDict = vars(lineage.newest.machine)[attribute]
     field, traits = table.store_name.partition(".")[2], table.form.traits
     is_complete = field in entry.complete or not traits.has_defaults
     is_known = lineage.is_recorded(lineage.newest) and not entry.removed and is_complete
@@ -118,7 +95,7 @@ def _stored(lineage: Any, attribute: str) -> dict[str, Any]:
     return {"stored": {"title": table.store_name, "serial": entry.serial, "is_raw": is_raw}}
 
 
-def _field(machine: Any, name: str, form: Any) -> dict[str, Any]:
+def _field(machine: Machine, name: str, form: ValueType) -> dict[str, Any]:
     try:
         value = getattr(machine, name)
     except AttributeError:  # it was never set, and has no default
@@ -126,7 +103,7 @@ def _field(machine: Any, name: str, form: Any) -> dict[str, Any]:
     return {"type": form.title, "value": json.loads(_encoded(form, value))}
 
 
-def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
+def _table(table: StoredDict, offset: int, most: int, item: Any) -> dict[str, Any]:
     count = len(table)
     keys: Iterable[Any]
     if item is None:
@@ -157,9 +134,9 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
     }
 
 
-def _secret_commands(table: Any) -> set[str]:
+def _secret_commands(table: StoredDict) -> set[str]:
     """For a table of timers, the writes that take a secret. Other tables have none."""
-    return getattr(table, "secret_commands", set())
+    return table.secret_commands if isinstance(table, TimerTable) else set()
 
 
 def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
@@ -168,14 +145,14 @@ def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
     return {**timer, "arguments": MASK}
 
 
-def _names(table: Any, start: int, stop: int) -> Iterable[str]:
+def _names(table: StoredDict, start: int, stop: int) -> Iterable[str]:
     """Some names in order. Skipping to each page would make a whole listing quadratic."""
     if table.changes or table.held or table.store.has_due:
         return islice(table.in_order(), start, stop)
     return keys_at(table.data, [*range(start, stop)])
 
 
-def _encoded(form: Any, value: Any) -> bytes:
+def _encoded(form: ValueType, value: Any) -> bytes:
     """A value as JSON. What JSON cannot hold, such as a dict with tuples as keys, becomes text."""
     if isinstance(value, str | bytes) and len(value) > VALUE_BYTES_MAX:
         return _cut(repr(value[:VALUE_BYTES_MAX]))
