@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.machines.values import Level3ValueType
 from pyraft_fast._native._elements import HashOrder
 from pyraft_fast.machines._classes.shape import FieldMigration
+from pyraft_fast.machines._state.interfaces import ItemConversion
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import END, READ_NAMES
 from pyraft_fast.machines._versions.converters import converted
@@ -92,8 +93,21 @@ class CursorConversion:
                 yield from names if start <= end else (name for name in names if _hash(name) < end)
 
 
+def begin_conversion(table: StoredDict, step: FieldMigration) -> None:
+    """Give a table a new conversion."""
+    # It has no `spare` store, which is used only where the log carries a write's changes.
+    table.conversion = cast(ItemConversion, CursorConversion(table, step))
+
+
+def conversion_of(table: StoredDict) -> CursorConversion:
+    """The conversion of a table that the catalog lists as converting."""
+    return cast(CursorConversion, table.conversion)
+
+
 def resume_conversion(table: StoredDict, step: FieldMigration, cursor: int) -> None:
     """Give a table the conversion that the catalog describes."""
-    table.conversion = table.conversion or CursorConversion(table, step)
-    table.conversion.cursor = cursor
-    table.store.background_jobs.add(table.conversion.prepare)
+    if table.conversion is None:
+        begin_conversion(table, step)
+    conversion = conversion_of(table)
+    conversion.cursor = cursor
+    table.store.background_jobs.add(conversion.prepare)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from decimal import getcontext
 
-from pyraft_fast._legacy.machines.conversion import CursorConversion
+from pyraft_fast._legacy.machines.conversion import begin_conversion
 from pyraft_fast.machines._classes.shape import VERSION
 from pyraft_fast.machines._state.transaction import TooManyItems
 from pyraft_fast.machines._versions.converters import converted, like_a_command
@@ -22,7 +22,7 @@ def replay_switch(plan: Plan, items_max: int) -> None:
     plan.check_targets()
     swap_renamed(plan)
     for name in plan.steps.keys() & release.tables.keys():
-        release.tables[name].conversion = CursorConversion(release.tables[name], plan.steps[name])
+        begin_conversion(release.tables[name], plan.steps[name])
 
     is_done = False
     transaction.begin(f"{plan.lineage.name}.migrate", True, False)

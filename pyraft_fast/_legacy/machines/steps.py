@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._legacy import rules
+from pyraft_fast._legacy.machines.conversion import conversion_of
 from pyraft_fast._legacy.machines.migration import replay_switch
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.transaction import MachineTransaction, TooManyItems
@@ -35,7 +36,7 @@ def finish_conversion(
 
     def convert(release: Release, name: str) -> Job:
         while name in lineage.entry.converting and is_shared(release):
-            conversion = release.tables[name].conversion
+            conversion = conversion_of(release.tables[name])
             if not conversion.prepare():
                 cursor = conversion.next_cursor(CURSOR_ITEMS)
                 yield from submit(release.step_name, "convert", name, cursor)
@@ -48,7 +49,7 @@ def finish_conversion(
 def last_conversion_step(lineage: Lineage) -> list[Any]:
     """The entry that ends the conversion of one table at once. Raises CommandError."""
     release, table = lineage.releases[lineage.entry.version], min(lineage.entry.converting)
-    release.tables[table].conversion.values(END)
+    conversion_of(release.tables[table]).values(END)
     return step_words(lineage, release.step_name, "convert", table, END)
 
 
@@ -90,7 +91,8 @@ class EarlierSteps(MigrationSteps):
         entry = self._entry
         if table not in entry.converting:
             return entry
-        conversion = self._lineages[self._machine].releases[entry.version].tables[table].conversion
+        release = self._lineages[self._machine].releases[entry.version]
+        conversion = conversion_of(release.tables[table])
         try:
             conversion.advance(cursor)
         except CommandError:  # its text may differ between nodes, so the leader notes it

@@ -43,6 +43,7 @@ from pyraft_fast._base.limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute
+from pyraft_fast.machines._state.owner import DeclaredParts
 from pyraft_fast.machines._state.tables import Field, StoredFields
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.table import Table
@@ -316,6 +317,8 @@ class Machine:
     # transaction, and `_fields` holds the fields that are not dicts.
     _work: MachineTransaction
     _fields: StoredFields
+    if TYPE_CHECKING:
+        _shape: ClassVar[DeclaredParts]  # `shape_of` sets it
     _random: Callable[[], random.Random]
     _others: Callable[[type[Machine]], Machine]
 

@@ -41,7 +41,7 @@ class Savepoint:
     """
 
     def __init__(self, transaction: MachineTransaction, is_read: bool) -> None:
-        self.outer: Savepoint | None = transaction.savepoint
+        self.outer = transaction.savepoint
         self.is_read: bool = is_read or (self.outer is not None and self.outer.is_read)
         self._noted: set[tuple[int, str]] = set()
         self._objects: dict[int, Any] = {}

@@ -290,7 +290,7 @@ def shape_of(kind: type[Machine]) -> Shape:
         check_class(kind)
         with _INSPECTING:
             known = kind.__dict__.get("_shape") or _inspect(kind)
-            kind._shape = known  # type: ignore[attr-defined]
+            kind._shape = known
     return known
 
 

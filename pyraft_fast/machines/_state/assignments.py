@@ -14,6 +14,7 @@ from typing import Any
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable
+from pyraft_fast.machines._state.owner import StateOwner
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.table import Table
 
@@ -180,7 +181,7 @@ class Assignments:
         self._places.clear()
 
 
-def assign_table(machine: Any, name: str, value: Any) -> None:
+def assign_table(machine: StateOwner, name: str, value: Any) -> None:
     """Run `machine.name = value` for a field that is a dict."""
     transaction, attributes = machine._work, vars(machine)
     if value is not attributes[name]:

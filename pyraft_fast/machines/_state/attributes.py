@@ -22,8 +22,9 @@ from typing import Any, Final
 
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._state.owner import StateOwner
 from pyraft_fast.machines._state.tables import Field, StoredDict
-from pyraft_fast.machines._state.transaction import GONE
+from pyraft_fast.machines._state.transaction import GONE, MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
 logger = get_logger(__name__)
@@ -40,8 +41,9 @@ class ImplicitField:
         self.default = default
         self.form = form
 
-    def __get__(self, machine: Any, kind: Any) -> Any:
-        transaction = getattr(machine, "_work", None)
+    def __get__(self, machine: StateOwner, kind: Any) -> Any:
+        # `machine` is None for a look at the class, and has no `_work` until a node connects it.
+        transaction: MachineTransaction | None = getattr(machine, "_work", None)
         if transaction is None or not transaction.is_open:
             return self.default
         value = machine._fields.fetch(self.name)
@@ -85,7 +87,7 @@ def _type_of(name: str, default: object) -> ValueType | None:
     return form if form.is_frozen else None
 
 
-def assign_attribute(machine: Any, name: str, value: Any) -> None:
+def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
     """Set an attribute that the class has, but does not annotate. Raises CommandError."""
     own, declared = vars(machine), inspect.getattr_static(type(machine), name, None)
     transaction = own.get("_work")
@@ -103,7 +105,7 @@ def assign_attribute(machine: Any, name: str, value: Any) -> None:
         assign_for_command(machine, name, value, transaction.resets)
 
 
-def assign_for_command(machine: Any, name: str, value: Any, resets: dict[Any, Any]) -> None:
+def assign_for_command(machine: StateOwner, name: str, value: Any, resets: dict[Any, Any]) -> None:
     """Set an ordinary attribute, and add a function that restores it to `resets`."""
     own, key = vars(machine), (id(machine), name)
     if key not in resets:
@@ -112,7 +114,7 @@ def assign_for_command(machine: Any, name: str, value: Any, resets: dict[Any, An
     own[name] = value
 
 
-def _not_replicated(machine: Any, name: str, value: Any, joint: str) -> str:
+def _not_replicated(machine: StateOwner, name: str, value: Any, joint: str) -> str:
     """Return the error or warning. `joint` stands between the problem and the advice."""
     sets = f"{machine._work.command} sets {type(machine).__name__}.{name}"
     if name in machine._shape.indexes:
@@ -128,7 +130,7 @@ def _restore(own: dict[str, Any], name: str, value: Any) -> None:
         own[name] = value
 
 
-def reset_caches(machine: Any) -> None:
+def reset_caches(machine: StateOwner) -> None:
     """Have the caches of a machine's properties and methods emptied before each command."""
     own, resets = vars(machine), machine._work.resets
     for cls in type(machine).__mro__:
@@ -143,7 +145,7 @@ def reset_caches(machine: Any) -> None:
                 function = getattr(function, "__wrapped__", None)
 
 
-def bindings_of(machine: Any) -> list[tuple[Any, Any, str, Any]]:
+def bindings_of(machine: StateOwner) -> list[tuple[Any, Any, str, Any]]:
     """Record the object to which each field's name is bound, for `refuse_rebound`.
 
     A binding is (owner, its namespace, name, object). The owner is the machine or its class, and

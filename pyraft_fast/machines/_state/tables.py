@@ -55,7 +55,7 @@ encode_json: Final = msgspec.json.Encoder().encode
 
 
 def fields_of(machine: Any) -> StoredFields:
-    """Return the `StoredFields` of a machine. In compiled code, the result has its C type."""
+    """Return the `StoredFields` of a `Machine`. In compiled code, the result has its C type."""
     fields: StoredFields = machine._fields
     return fields
 

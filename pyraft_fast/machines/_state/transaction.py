@@ -26,6 +26,14 @@ from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.results import StoreChange, store_change
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
+from pyraft_fast.machines._state.interfaces import (
+    ChangeFeed,
+    DefaultRequests,
+    EarlierDefaults,
+    IndexedChanges,
+    ItemConversion,
+    UndoLog,
+)
 from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.rules import MachineRules
@@ -129,7 +137,7 @@ class MachineTransaction:
         # The exception from `Machine.wait` or `deferred`. It is raised again after the command, in
         # case the program has swallowed it.
         self.waited: Any = None
-        self.feed: Any = None  # the change feed, once it has a reader
+        self.feed: ChangeFeed[StoreView] | None = None  # once it has a reader
         self.assignments: Any = None  # an `Assignments`, once the command has replaced a whole dict
 
         # The write pipeline sets these two: each store's overlay, and a list for a call's changes.
@@ -145,8 +153,8 @@ class MachineTransaction:
         self.keeps_fetched = True  # see `Migration.compute_large`
         self.fetching = noting()  # gets the decoder's findings about the last value
 
-        self.default_writer: Any = None  # while the node serves; see `_versions.default_writer`
-        self.savepoint: Any = None  # while a call through `self.other` runs
+        self.default_writer: DefaultRequests[StoreView] | None = None  # while the node serves
+        self.savepoint: UndoLog[StoreView] | None = None  # during a call through `self.other`
         self.adopt_decimals()
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
         self.cluster = cluster  # the id of the node's cluster, or 0 until it is known
@@ -354,16 +362,16 @@ class StoreView:
         self.updated: set[str] = set()  # the items that it has read, for the rule in `expiry`
 
         self.views = transaction.views.setdefault(store_name, [])
-        self.conversion: Any = None  # while some items still have an earlier version's type
+        self.conversion: ItemConversion | None = None  # while some items have an earlier type
         # The items may lack a field whose default is generated; see `_versions.completion`.
         self.is_incomplete = False
-        self.first_defaults: Any = None  # a `FirstDefaults`, if this class has changed a default
+        self.first_defaults: EarlierDefaults | None = None  # if this class has changed a default
         self.key: Any = store_name  # wakes blocked callers that looked at all items
         self.alone = (self,)  # spares most commands a new tuple for `transaction.parts`
         self.overlay: Overlay | None = None  # while a call in the write pipeline uses this store
         self.remembered: set[int] = set()  # the ids of the values that `remember` has kept
         # These two follow the running command's changes, once it has needed them.
-        self.own_changes: Any = None  # for the table's indexes; see `_indexes.own_changes`
+        self.own_changes: IndexedChanges | None = None  # for the table's indexes
         self.key_order: KeyOrder | None = None
         self.edits = 0  # counts the items that commands have begun to set or remove
 
@@ -733,7 +741,7 @@ class StoreView:
         # A converted value that still waits in the spare store would hide the one written here.
         if self.conversion is not None and changes:
             captured.append(
-                store_change(self.conversion.spare.number, dict.fromkeys(changes), {}, ())
+                store_change(str(self.conversion.spare.number), dict.fromkeys(changes), {}, ())
             )
 
     def take_cleared(self, kept: dict[str, Any]) -> None:

@@ -13,25 +13,64 @@ from __future__ import annotations
 
 from collections.abc import ItemsView, Iterator, KeysView, ValuesView
 from itertools import islice
-from typing import Any
+from typing import Any, Protocol
 
 from pyraft_fast._native._borrow import Loop
+
+
+class RunningCommand(Protocol):
+    """The `MachineTransaction` of `_state`."""
+
+    @property
+    def savepoint(self) -> object:
+        """None, except during a call through `self.other`."""
+
+
+class ViewedTable(Protocol):
+    """A `StoredDict` of `_state`, which imports this package."""
+
+    has_str_keys: bool
+    has_read_items: bool
+    is_iterated: bool
+    is_incomplete: bool
+    resizes: int
+
+    # These three are `ValueType`s. That class is built on the codecs, which import this module.
+    names: Any
+    form: Any
+    value_codec: Any
+
+    @property
+    def transaction(self) -> RunningCommand:
+        """The transaction of the running command."""
+
+    @property
+    def overlay(self) -> object:
+        """The changes in flight, or None outside the write pipeline."""
+
+    def __contains__(self, key: object, /) -> bool: ...
+    def __getitem__(self, key: Any, /) -> Any: ...
+    def __reversed__(self) -> Iterator[Any]: ...
+    def __iter__(self) -> Iterator[Any]: ...
+    def in_order(self, backwards: bool, /) -> Iterator[str]: ...
+    def fetch(self, name: str) -> Any: ...
+    def read_key(self, name: str) -> Any: ...
+    def warn_loop(self) -> None: ...
 
 
 class TableKeys(KeysView[Any]):
     """The result of `keys()`."""
 
-    _mapping: Any
+    _mapping: ViewedTable
 
     def __reversed__(self) -> Iterator[Any]:
-        keys: Iterator[Any] = reversed(self._mapping)
-        return keys
+        return reversed(self._mapping)
 
 
 class TableValues(ValuesView[Any]):
     """The result of `values()`. It can be indexed, for programs that expect a list."""
 
-    _mapping: Any
+    _mapping: ViewedTable
 
     def __iter__(self) -> Iterator[Any]:
         return self._walk(False)
@@ -81,7 +120,7 @@ class TableItems(TableValues, ItemsView[Any, Any]):
         return _loop(table, backwards, str if table.has_str_keys else key_of)
 
 
-def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
+def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     """Iterate over a table's values, or over its items if `key_of` turns names into keys.
 
     The loop's body may change a value in place. `Loop` detects that by inspecting the objects that
@@ -106,7 +145,7 @@ def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
     return Loop(table, names, key_of, None if keeps_all else form.classes, form.traits.leaves)
 
 
-def skipping_removed(table: Any, keys: Iterator[Any]) -> Iterator[Any]:
+def skipping_removed(table: ViewedTable, keys: Iterator[Any]) -> Iterator[Any]:
     """Iterate over `keys`, and skip those that the loop's body has removed from the table.
 
     A real dict would raise if its size changed during a loop. We only warn.
@@ -115,7 +154,7 @@ def skipping_removed(table: Any, keys: Iterator[Any]) -> Iterator[Any]:
     return _skipping_removed(table, keys, table.resizes)
 
 
-def _skipping_removed(table: Any, keys: Iterator[Any], resizes: int) -> Iterator[Any]:
+def _skipping_removed(table: ViewedTable, keys: Iterator[Any], resizes: int) -> Iterator[Any]:
     for key in keys:
         if table.resizes != resizes:
             table.warn_loop()

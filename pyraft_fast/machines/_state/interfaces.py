@@ -1,0 +1,62 @@
+"""The objects that later packages attach to a transaction or to a view of a store.
+
+Those packages import this one, so we know their objects only by protocols. Each names the real
+class, which documents the methods.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Protocol, TypeVar
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast.machines._values.value_type import ValueType
+
+# Always `StoreView`, whose module imports this one.
+View_contra = TypeVar("View_contra", contravariant=True)
+
+
+class ChangeFeed(Protocol[View_contra]):
+    """The `Feed` of `_feed`, which keeps recent changes for its readers."""
+
+    def changed(self, view: View_contra) -> None: ...
+    def expired(self, view: View_contra, name: str) -> None: ...
+    def replaced(self) -> None: ...
+
+
+class UndoLog(Protocol[View_contra]):
+    """A `Savepoint` of `_classes`, which can undo a call through `self.other`."""
+
+    is_read: bool
+
+    def note(self, view: View_contra, name: str) -> None: ...
+    def note_order(self, items: dict[str, Any]) -> None: ...
+
+
+class IndexedChanges(Protocol):
+    """An `OwnChanges` of `_indexes`, by which a command's queries see its own changes."""
+
+    def note_fetch(self, name: str, value: Any) -> None: ...
+    def note_change(self, name: str) -> None: ...
+
+
+class DefaultRequests(Protocol[View_contra]):
+    """The `DefaultWriter` of `_versions`, which stores the generated defaults that reads need."""
+
+    def request(self, view: View_contra, name: str | None) -> None: ...
+
+
+class EarlierDefaults(Protocol):
+    """A `FirstDefaults` of `_versions`, for fields whose default has changed."""
+
+    def add(self, form: ValueType, defaults: dict[str, Any], /) -> None: ...
+    def completed(self, form: ValueType, stored: Any) -> Any: ...
+
+
+class ItemConversion(Protocol):
+    """A `Conversion` of `_versions`, for a table with items of an earlier version's type."""
+
+    spare: Store
+
+    def current(self, name: str, stored: Any) -> Any: ...
+    def written(self, names: Iterable[str]) -> None: ...
