@@ -220,7 +220,7 @@ class RaftNode(NodeContextManager):
         function: Callable[..., Any] = entry[0] if isinstance(entry, (list, tuple)) else entry
         if self.store.tracker.runs_handler():  # elsewhere it may be meant for a table
             function = numbers.checked(name, function)
-            router: Any = self.command_gate.router
+            router = self.command_gate.router
             if router is not None and name.lower() in SPECS:
                 function = partial(router.run_function, SPECS[name.lower()], function)
         return function

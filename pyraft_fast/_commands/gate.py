@@ -14,10 +14,11 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from pyraft_fast._base.refusals import UnknownCommand
 from pyraft_fast._commands.envelope import is_probe, replace_inner
+from pyraft_fast._commands.groups import GroupState, SiblingNodes
 from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec, Source
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.table import unknown_command
-from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast._commands.words import Handler, Words, arity_error
 from pyraft_fast._native._routing import Route
 from pyraft_fast.errors import (
     SURELY_NOT,
@@ -140,8 +141,17 @@ class Startup(Protocol):
 class RoutingRules(Protocol):
     """The rules of a cluster with several groups; see `_server.sharding.router`."""
 
+    @property
+    def state(self) -> GroupState | None:
+        """None in a cluster of one group."""
+
+    @property
+    def siblings(self) -> SiblingNodes | None:
+        """None without `--groups`."""
+
     def admit(self, caller: Caller, command: Signature, words: Words) -> Verdict: ...
     def unknown(self, words: Words) -> RaftException | None: ...
+    def run_function(self, spec: CommandSpec, run: Handler, node: Any, words: Words) -> object: ...
 
 
 class Gate:

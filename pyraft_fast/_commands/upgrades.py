@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
+from threading import RLock
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec
@@ -38,12 +39,31 @@ class MachineOffer(NamedTuple):
 NodeOffers: TypeAlias = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
 
 
+class MigratingNode(Protocol):
+    """The parts of a `RaftNode` that migrations use."""
+
+    @property
+    def nid(self) -> str:
+        """The node's id."""
+
+    @property
+    def data_lock(self) -> RLock:
+        """Held while handlers run."""
+
+    def log_info(self, msg: str) -> None: ...
+    def log_warn(self, msg: str) -> None: ...
+    def log_error(self, msg: str) -> None: ...
+
+
 class MigrationHost(Protocol):
     """The interface through which migrations use the serving side."""
 
-    host: Any
     loop: asyncio.AbstractEventLoop
     folder: str
+
+    @property
+    def host(self) -> MigratingNode:
+        """This node."""
 
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         """The machines of each node that counts; none for a node that has not spoken yet."""
@@ -181,3 +201,11 @@ class MachineVersions:
     def step(self, name: str, is_lenient: bool) -> Callable[..., object] | None:
         """The handler of a MIGRATE entry; None if the program lacks the class that it needs."""
         return None
+
+
+class VersionedMachines(Protocol):
+    """A node's `Machines`, as the serving side sees them."""
+
+    @property
+    def versions(self) -> MachineVersions:
+        """The versions of all of them."""

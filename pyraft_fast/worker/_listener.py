@@ -11,10 +11,11 @@ from __future__ import annotations
 import socket
 import threading
 import time
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import LEADERLESS_SECONDS_MAX
 from pyraft_fast._commands.acl.users import DEFAULT, Users
+from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import REDIS_VERSION
 from pyraft_fast._commands.admin.passwords import authenticate, greet, no_auth
 from pyraft_fast._commands.gate import WAIT, Caller, Signature, signature_of
@@ -33,10 +34,18 @@ _READ_SECONDS: Final = 1.0
 _RETRY_SECONDS: Final = 0.01  # while the gate holds a command
 
 
+class WorkerHost(AdminHost, Protocol):
+    """The parts of a `RaftNode` that a listening worker uses."""
+
+    addr: str
+
+    def propose(self, cmd: Any, worker_offset: int = 0) -> Any: ...
+
+
 class Listener:
     """Accepts connections for one worker until it is closed."""
 
-    def __init__(self, worker: Any, node: Any) -> None:
+    def __init__(self, worker: Any, node: WorkerHost) -> None:
         self._worker = worker
         self._node = node
         self._lock = threading.Lock()
@@ -168,7 +177,7 @@ class WorkerCaller(Caller):
         return unknown_command(words) if self.is_authenticated else no_auth()
 
 
-def serve(worker: Any, node: Any, sock: socket.socket) -> None:
+def serve(worker: Any, node: WorkerHost, sock: socket.socket) -> None:
     """Read, run and answer the commands of one connection until either side ends it."""
     pio = worker.p.open_io(sock)
     users = node.store.databases.users
@@ -204,7 +213,7 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
 
 
 def _answer(
-    worker: Any, node: Any, caller: WorkerCaller, spec: CommandSpec | None, words: Any
+    worker: Any, node: WorkerHost, caller: WorkerCaller, spec: CommandSpec | None, words: Any
 ) -> Any:
     """The reply to one command, errors included."""
     if (spec is None or not spec.fits(len(words) - 1)) and is_http(words):

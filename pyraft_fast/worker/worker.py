@@ -14,7 +14,7 @@ from typing import Any
 
 from pyraft_fast._commands.table import CALLBACKS, HandlerDict, Table
 from pyraft_fast.errors import RaftException
-from pyraft_fast.worker._listener import CONNECTIONS_MAX, Listener, serve
+from pyraft_fast.worker._listener import CONNECTIONS_MAX, Listener, WorkerHost, serve
 
 
 class RespProtocol:
@@ -104,14 +104,15 @@ class Worker:
         """
         if self._listener is not None:
             return
+        owner: WorkerHost = node  # the parameter is `Any`, so that overrides may declare `RaftNode`
         if self.p is None:
             self.p = RespProtocol()
         if not self.addr:
-            host, _, port = str(node.addr).rpartition(":")
+            host, _, port = str(owner.addr).rpartition(":")
             self._set_addr(f"{host}:{int(port) + self.worker_offset}")
         self.shutdown_flag = False
-        self._password = node.settings.password
-        self._listener = Listener(self, node)
+        self._password = owner.settings.password
+        self._listener = Listener(self, owner)
         self._listener.start()
 
     def shutdown(self) -> None:

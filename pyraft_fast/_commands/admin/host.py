@@ -1,12 +1,53 @@
-"""The interface through which local commands use their node."""
+"""The interface through which local commands use their node.
+
+The node and its parts are built on this package, so we know them only by protocols. Each names the
+real class, which documents the methods.
+"""
 
 from __future__ import annotations
 
 from typing import Any, Protocol
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.table import Table
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast.future import Future
+
+
+class TableOwner(Protocol):
+    """A `Worker`."""
+
+    table: Table
+
+
+class MachineRegistry(Protocol):
+    """The `Registry` of `machines._versions`."""
+
+    def report(self) -> dict[str, Any]: ...
+    def needing(self, nid: str) -> list[str]: ...
+    def timer_counts(self, is_strict: bool = False) -> list[dict[str, Any]]: ...
+    def list_timers(self, field: str, which: str = "") -> object: ...
+    def timers_changed(self) -> None: ...
+
+
+class NodeMachines(Protocol):
+    """A node's `Machines`."""
+
+    @property
+    def versions(self) -> MachineRegistry:
+        """Knows the machines' versions and timers."""
+
+    def report_state(self, words: Words) -> str: ...
+    def remove_items(self, store_name: str, names: list[str]) -> None: ...
+
+
+class LogSource(Protocol):
+    """The `Engine` of `_server.process`."""
+
+    def read_entries(self, index: int) -> Future: ...
+    def read_outcomes(self, first: int, last: int) -> Future: ...
 
 
 class AdminHost(Context, Protocol):
@@ -14,9 +55,22 @@ class AdminHost(Context, Protocol):
 
     nid: str
     settings: Settings
-    worker: Any
-    machines: Any
-    engine: Any
+
+    @property
+    def command_gate(self) -> Gate:
+        """Decides whether a command may run."""
+
+    @property
+    def worker(self) -> TableOwner:
+        """Has the main handler table."""
+
+    @property
+    def machines(self) -> NodeMachines:
+        """The program's machines."""
+
+    @property
+    def engine(self) -> LogSource:
+        """Reads the log."""
 
     def info_fields(self) -> dict[str, Any]: ...
     def reset_stats(self) -> None: ...

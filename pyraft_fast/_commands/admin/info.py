@@ -53,6 +53,13 @@ from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.words import Words, arity_error, subcommand_error
+from pyraft_fast._output.statistics import (
+    CommandCounts,
+    Histogram,
+    command_stats,
+    machine_write_times,
+    other_stats,
+)
 from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.protocol.replies import Status, Verbatim
 
@@ -292,7 +299,7 @@ def _stats(node: AdminHost, info: NodeInfo) -> Fields:
 
 def _hits(info: NodeInfo) -> list[tuple[str, int]]:
     """Count GET only, because nil does not mean a miss for every command."""
-    get = info.get("command_stats", {}).get("get")
+    get = command_stats(info).get("get")
     missed = 0 if get is None else get.missed
     return [
         ("keyspace_hits", 0 if get is None else max(0, get.calls - missed - get.failed)),
@@ -303,17 +310,15 @@ def _hits(info: NodeInfo) -> list[tuple[str, int]]:
 def _errors_of(info: NodeInfo) -> dict[str, int]:
     """Count the errors sent to clients, by code."""
     found: dict[str, int] = {}
-    for stats in (*info.get("command_stats", {}).values(), *info.get("other_stats", ())):
+    for stats in (*command_stats(info).values(), *other_stats(info)):
         for code, count in stats.errors.items():
             found[code] = found.get(code, 0) + count
     return found
 
 
-def _called(info: NodeInfo) -> Iterator[tuple[str, Any]]:
-    command_stats = info.get("command_stats", {})
-    return (
-        (name, command_stats[name]) for name in sorted(command_stats) if command_stats[name].calls
-    )
+def _called(info: NodeInfo) -> Iterator[tuple[str, CommandCounts]]:
+    stats = command_stats(info)
+    return ((name, stats[name]) for name in sorted(stats) if stats[name].calls)
 
 
 def _cpu(node: AdminHost, info: NodeInfo) -> Fields:
@@ -327,9 +332,9 @@ def _cpu(node: AdminHost, info: NodeInfo) -> Fields:
     ]
 
 
-def _times_of(info: NodeInfo, name: str) -> Any:
-    """The `Times` of a command. A machine's write is timed as the leader executes it."""
-    return info.get("stage_times", {}).get(name) or info["command_stats"][name].times
+def _times_of(info: NodeInfo, name: str) -> Histogram:
+    """The durations of a command. A machine's write is timed as the leader executes it."""
+    return machine_write_times(info).get(name) or command_stats(info)[name].times
 
 
 def _commandstats(node: AdminHost, info: NodeInfo) -> Fields:

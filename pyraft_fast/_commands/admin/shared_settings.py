@@ -5,7 +5,7 @@ An application sets them through any one connection of its pool, and relies on t
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.state.script_limits import SHARED_SETTINGS
@@ -30,7 +30,7 @@ def do_share(node: AdminHost, words: Words) -> bool:
     return True
 
 
-def adopt(node: Any) -> None:
+def adopt(node: AdminHost) -> None:
     """Let the cluster's values replace this node's own."""
     for name, text in node.store.databases.enter(STORE).data.pairs():
         if name not in SHARED:  # scripts read their limit from the store

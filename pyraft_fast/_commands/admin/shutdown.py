@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.groups import SiblingNodes
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 
@@ -38,9 +39,9 @@ def shut_down_safely(node: AdminHost) -> Future:
     return answer
 
 
-def siblings_of(node: AdminHost) -> Any:
+def siblings_of(node: AdminHost) -> SiblingNodes | None:
     """The other groups that stop with this node (`_server.sharding.siblings`), or None."""
-    router: Any = node.command_gate.router
+    router = node.command_gate.router
     return None if router is None else router.siblings
 
 

@@ -69,7 +69,7 @@ def do_timer(node: AdminHost, words: Words) -> object:
 
 
 def _check_group(node: AdminHost) -> None:
-    router: Any = node.command_gate.router
+    router = node.command_gate.router
     if router is not None and router.state is not None and router.state.number:
         raise CommandError("machines and their timers are in group 0; send this to a node of it")
 

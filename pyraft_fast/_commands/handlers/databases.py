@@ -45,7 +45,7 @@ def in_database(handler: Handler, node: object, store: Store) -> Handler:
 class NodeInDatabase:
     """The `node` of a program's handler in a database other than 0."""
 
-    outside: Any
+    outside: Any  # the `RaftNode`, or the program's subclass, whose attributes we pass on
     store: Store
 
     def __init__(self, outside: Any, store: Store) -> None:

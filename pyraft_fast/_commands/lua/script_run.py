@@ -59,7 +59,7 @@ class ScriptRun(ReplyJournal):
         if self._has_subscribers:
             self._has_subscribers = store.changes.has_subscribers
         self._tracks_uses: bool = store.changes.tracks_uses
-        router: Any = self._gate.router
+        router: Any = self._gate.router  # a `_server.sharding.router.Router`, or None
         self._is_moving: bool = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] | None = None  # by database, from the first scan
 

@@ -6,8 +6,8 @@ it must fetch its handlers again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
-from typing import Any, Final
+from collections.abc import Callable, Hashable, Sequence, Sized
+from typing import Any, Final, Protocol, cast
 
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._commands.notifications.events import EXPIRED, GENERIC, HASH, KeyspaceEvents
@@ -20,12 +20,25 @@ from pyraft_fast._native._memory import UsageHandler, Uses
 TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
 
 
+class ClientCaches(Protocol):
+    """The `TrackingTable` of `_server.clients`, which knows the keys that clients have cached."""
+
+    @property
+    def clients(self) -> Sized:
+        """The clients that have turned tracking on."""
+
+    def changed(self, keys: Sequence[Hashable] | None, by_command: bool = True) -> None: ...
+    def count_keys(self) -> int: ...
+    def end(self, connection: Any) -> None: ...
+    def forget(self) -> None: ...
+
+
 class KeyObservers:
     """The observers of one node. Loop thread only."""
 
     def __init__(self, channels: Channels) -> None:
         self.events = KeyspaceEvents(channels)
-        self.tracking: Any = None  # `_server.clients.tracking.TrackingTable`
+        self.tracking = cast(ClientCaches, None)  # `attach_node` sets it before the node serves
         self.on_switch: Callable[[], None] = lambda: None
         self.on_expired: dict[str, Callable[[Key], None]] = {}  # by name of the store
         self.on_replaced: Callable[[], None] = lambda: None  # all data were replaced
@@ -41,7 +54,9 @@ class KeyObservers:
         channels.on_events = self.switched
         self._is_noting = False
 
-    def attach_node(self, *, tracking: Any, share: Callable[[dict[str, str]], Any]) -> None:
+    def attach_node(
+        self, *, tracking: ClientCaches, share: Callable[[dict[str, str]], Any]
+    ) -> None:
         """Take a running node's table of client caches, and its way to share settings."""
         self.tracking = tracking
         self.share = share

@@ -31,9 +31,9 @@ from pyraft_fast._server.clients import (
     transactions,
 )
 from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection, connections_of
+from pyraft_fast._server.clients.group_links import COMMANDS as LINKS
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.rounds import ReadMode
-from pyraft_fast._server.sharding.interface import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.protocol._answers import RawReply
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim

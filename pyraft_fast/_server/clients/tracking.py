@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from pyraft_fast._base.limits import TRACKED_BYTES_MAX
 from pyraft_fast._commands.notifications.channels import PubSubMessage
@@ -243,8 +243,7 @@ class TrackingTable(Requester):
 
 def tracking_of(connection: Connection) -> TrackingTable:
     """The `TrackingTable` of the connection's node."""
-    tracking: TrackingTable = connection.front.host.store.changes.tracking
-    return tracking
+    return cast(TrackingTable, connection.front.host.store.changes.tracking)
 
 
 def find(connection: Connection) -> TrackedClient | None:

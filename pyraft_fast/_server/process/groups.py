@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words
@@ -26,6 +26,7 @@ from pyraft_fast._server.sharding.interface import (
     Agent,
     GroupCommands,
     Replica,
+    ReplicaHost,
     TopologyView,
     group_logs,
 )
@@ -53,7 +54,8 @@ class GroupReplica(Replica):
 
     def __init__(self, service: GroupHost) -> None:
         shard = self._shard = service.shard
-        super().__init__(service.host, service.settings, service.loop, shard.dispatch_table.router)
+        host = cast(ReplicaHost, service.host)
+        super().__init__(host, service.settings, service.loop, shard.dispatch_table.router)
         self.agent: Agent | None = None
         self._service, self._gate, self._link = service, shard.reader.gate, shard.link
         self._availability, self._state = shard.availability, shard.state

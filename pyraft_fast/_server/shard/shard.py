@@ -28,9 +28,10 @@ import asyncio
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
+from typing import Protocol, cast
 
 from pyraft_fast._commands.admin import shared_settings
+from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, LEVEL_MIN
@@ -552,7 +553,7 @@ class Shard:
         self.monitor.forget()
         self.dispatch_table.waits.all_touched()
         self._replaced()
-        shared_settings.adopt(self._host)
+        shared_settings.adopt(cast(AdminHost, self._host))
         self.events.note(f"loaded the snapshot of entry {self.applier.index}")
         self.saving.loaded()
         self.availability.update_loading()

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.admin.cluster import replicas_in
 from pyraft_fast._commands.lua.interface import do_function
-from pyraft_fast._commands.spec import SPECS, Commands
+from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import (
     Handler,
@@ -30,10 +30,9 @@ from pyraft_fast._server.sharding.slots import Slots
 from pyraft_fast._server.sharding.state import ENTRY, FIRST
 from pyraft_fast._server.sharding.trust import ProofState
 from pyraft_fast._server.sharding.views import TopologyView
-from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 
-COMMANDS: Final = Commands("cluster")
 OK: Final = Status("OK")
 LINK: Final = "raft.link"
 VIEWS: Final[dict[str, Callable[[TopologyView], Any]]] = {
@@ -43,19 +42,12 @@ VIEWS: Final[dict[str, Callable[[TopologyView], Any]]] = {
 }  # fmt: skip
 
 
-@COMMANDS.connection(
-    "RAFT.LINK <HELLO|PROVE|CALL> argument ...",
-    "0.3.0",
-    "Carries the calls between groups.",
-    before_auth=True,
-    acl="connection",
-    before_joining=True,
-)
-def link(connection: Any, words: Words) -> object:
-    handler = connection.front.dispatch_table.router.commands.get(LINK)
-    if handler is None:
-        raise TryAgain("this node was not started with --group or --groups")
-    return handler(connection.caller, words)
+class LinkCaller(Protocol):
+    """The sender of RAFT.LINK: a `ClientIdentity` of `_server.clients`."""
+
+    proof: ProofState | None  # that it is a node of another group
+    is_authenticated: bool
+    is_restricted: bool
 
 
 def _slot(word: object) -> int:
@@ -94,7 +86,7 @@ class GroupCommands:
             LINK: self._link,
         }
 
-    def _link(self, caller: Any, words: Words) -> object:
+    def _link(self, caller: LinkCaller, words: Words) -> object:
         agent, step = self._agent, (option(words[1]), len(words))
         if step == ("HELLO", 3):
             caller.proof = ProofState(raw(words[2]))

@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 from pyraft_fast._server.sharding.agent import Agent
 from pyraft_fast._server.sharding.backups import group_logs, refuse_old_groups, refuse_part
-from pyraft_fast._server.sharding.commands import COMMANDS, GroupCommands
+from pyraft_fast._server.sharding.commands import LINK, GroupCommands
 from pyraft_fast._server.sharding.keys import no_keys
-from pyraft_fast._server.sharding.replica import Replica
+from pyraft_fast._server.sharding.replica import Replica, ReplicaHost
 from pyraft_fast._server.sharding.router import ARRIVING, Router
 from pyraft_fast._server.sharding.siblings import is_launched
 from pyraft_fast._server.sharding.slot_checks import (
@@ -28,10 +28,10 @@ from pyraft_fast._server.sharding.trust import ProofState
 from pyraft_fast._server.sharding.views import TopologyView
 
 __all__ = [
-    "ARRIVING", "COMMANDS", "ENTRY", "FIRST", "FROZEN", "NONE", "Agent", "GroupCommands",
-    "ProofState", "Replica", "Router", "TopologyView", "confined_for_calls", "confined_for_log",
-    "group_logs", "is_launched", "launch_groups", "no_keys", "refuse_old_groups", "refuse_part",
-    "slot_checked", "slot_checked_entry",
+    "ARRIVING", "ENTRY", "FIRST", "FROZEN", "LINK", "NONE", "Agent", "GroupCommands",
+    "ProofState", "Replica", "ReplicaHost", "Router", "TopologyView", "confined_for_calls",
+    "confined_for_log", "group_logs", "is_launched", "launch_groups", "no_keys",
+    "refuse_old_groups", "refuse_part", "slot_checked", "slot_checked_entry",
 ]  # fmt: skip
 
 

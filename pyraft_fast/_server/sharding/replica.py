@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any
+from threading import RLock
+from typing import Any, Protocol
 
 from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
+from pyraft_fast._commands.admin.host import AdminHost, TableOwner
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.sharding.codec import encode
@@ -18,11 +20,27 @@ from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future, run_serving_callback
 
 
+class ReplicaHost(AdminHost, Protocol):
+    """The parts of a `RaftNode` that this package uses."""
+
+    @property
+    def data_lock(self) -> RLock:
+        """Held while handlers run."""
+
+    @property
+    def worker_map(self) -> Mapping[int, TableOwner]:
+        """The workers by offset; 0 is the main one."""
+
+    def log_info(self, msg: str) -> None: ...
+    def log_error(self, msg: str) -> None: ...
+    def fail(self, text: str, status: int) -> None: ...
+
+
 class Replica(ABC):
     """One node of a group. Loop thread only."""
 
     def __init__(
-        self, host: Any, settings: Settings, loop: asyncio.AbstractEventLoop, router: Router
+        self, host: ReplicaHost, settings: Settings, loop: asyncio.AbstractEventLoop, router: Router
     ) -> None:
         self.host, self.settings, self.loop, self.router = host, settings, loop, router
         self.loads = 0  # how often a snapshot has begun to replace the data

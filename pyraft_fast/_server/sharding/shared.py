@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from msgspec import Struct
 
@@ -15,6 +15,7 @@ from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.admin import shared_settings
+from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.lua.interface import do_function
 from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS
@@ -53,13 +54,14 @@ def adopt(node: Context, content: bytes) -> None:
     for name, library in libraries.items():
         store.libraries.load(name, library)
     store.databases.users.refresh()
-    shared_settings.adopt(node)
+    shared_settings.adopt(cast(AdminHost, node))
 
 
-def adopt_script_steps(node: Any, steps: int) -> None:
+def adopt_script_steps(node: Context, steps: int) -> None:
     """A group that is below the level for this setting fetches it again once it has risen."""
     if steps and node.store.level >= SCRIPT_BUDGETS:
-        shared_settings.do_share(node, [shared_settings.SHARE, {BASE_STEPS: str(steps)}])
+        words = [shared_settings.SHARE, {BASE_STEPS: str(steps)}]
+        shared_settings.do_share(cast(AdminHost, node), words)
 
 
 def _replace(table: dict[str, str], store: Store) -> None:

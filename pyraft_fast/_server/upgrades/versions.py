@@ -66,6 +66,7 @@ from pyraft_fast._commands.upgrades import (
     MIGRATE,
     MachineVersions,
     NodeOffers,
+    VersionedMachines,
     is_converting,
 )
 from pyraft_fast._commands.words import Words
@@ -209,7 +210,7 @@ class Versions:
         self._warned: set[str] = set()
         self.folder = folder
 
-        machines = getattr(host, "machines", None)
+        machines: VersionedMachines | None = getattr(host, "machines", None)  # optional in a `Host`
         self.machines: MachineVersions = (
             MachineVersions() if machines is None else machines.versions
         )

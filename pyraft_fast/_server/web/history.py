@@ -7,6 +7,11 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._output.statistics import (
+    Histogram,
+    command_stats,
+)
+
 SAMPLE_SECONDS: Final = 2.0
 SAMPLES_MAX: Final = 150  # five minutes
 LATELY: Final = 30  # samples in the last minute
@@ -34,6 +39,8 @@ class SampleHistory:
     def take(self, info: Mapping[str, Any]) -> None:
         """Record the current totals."""
         syncs = {1000 << power: count for power, count in enumerate(info["syncs"]) if count}
+        commits: Histogram = info["commits"]
+        rounds: Histogram = info["rounds"]
         self._samples.append(
             Sample(
                 info["time"],
@@ -41,10 +48,10 @@ class SampleHistory:
                 info["written_total"],
                 info["input_bytes"],
                 info["output_bytes"],
-                {name: stats.calls for name, stats in info["command_stats"].items() if stats.calls},
+                {name: stats.calls for name, stats in command_stats(info).items() if stats.calls},
                 {
-                    "write": _counts(info["commits"].ends()),
-                    "read": _counts(info["rounds"].ends()),
+                    "write": _counts(commits.ends()),
+                    "read": _counts(rounds.ends()),
                     "sync": syncs,
                 },
             )

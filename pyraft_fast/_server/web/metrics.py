@@ -12,6 +12,14 @@ from typing import Any, Final, NamedTuple
 from prometheus_client import Metric
 from prometheus_client.exposition import choose_encoder
 
+from pyraft_fast._output.statistics import (
+    CommandCounts,
+    Histogram,
+    command_stats,
+    machine_write_times,
+    other_stats,
+    processes,
+)
 from pyraft_fast._version import VERSION
 from pyraft_fast.errors import RaftException
 
@@ -100,7 +108,7 @@ def _errors(info: NodeInfo) -> Samples:
     """A script's error may begin with a stored value, so only a class's code becomes a label."""
     declared = _declared_codes(RaftException)
     found: dict[str, int] = {}
-    for stats in (*dict(info["command_stats"]).values(), *info["other_stats"]):
+    for stats in (*dict(command_stats(info)).values(), *other_stats(info)):
         for code, count in stats.errors.copy().items():
             label = code if code in declared else "OTHER"
             found[label] = found.get(label, 0) + count
@@ -111,14 +119,14 @@ def _calls(info: NodeInfo) -> Samples:
     return [((name,), stats.calls) for name, stats in _called(info)]
 
 
-def _called(info: NodeInfo) -> Iterator[tuple[str, Any]]:
-    return ((name, stats) for name, stats in sorted(info["command_stats"].items()) if stats.calls)
+def _called(info: NodeInfo) -> Iterator[tuple[str, CommandCounts]]:
+    return ((name, stats) for name, stats in sorted(command_stats(info).items()) if stats.calls)
 
 
 def _handler_seconds(info: NodeInfo) -> Samples:
     """Estimated from a sample of runs; see `_server.dispatch.command_stats`."""
-    totals_ns = {name: times.sum_ns for name, times in info.get("stage_times", {}).items()}
-    for name, stats in sorted(info["command_stats"].items()):
+    totals_ns = {name: times.sum_ns for name, times in machine_write_times(info).items()}
+    for name, stats in sorted(command_stats(info).items()):
         if stats.times.count:
             totals_ns[name] = totals_ns.get(name, 0) + stats.times.sum_ns
     return [((name,), total_ns / NS) for name, total_ns in sorted(totals_ns.items())]
@@ -128,12 +136,13 @@ def _times(name: str) -> Callable[[NodeInfo], tuple[list[tuple[float, int]], flo
     """Return a reader for the buckets and the sum of a `_server.dispatch.command_stats.Times`."""
 
     def read(info: NodeInfo) -> tuple[list[tuple[float, int]], float]:
-        ends = info[name].ends()
+        times: Histogram = info[name]
+        ends = times.ends()
         buckets = [
             (most / NS, max((total for end, total in ends if end <= most), default=0))
             for most in ENDS_NS
         ]
-        return [*buckets, (float("inf"), ends[-1][1] if ends else 0)], info[name].sum_ns / NS
+        return [*buckets, (float("inf"), ends[-1][1] if ends else 0)], times.sum_ns / NS
 
     return read
 
@@ -333,12 +342,12 @@ MEASURES: Final = (
     ),
     Measure(
         "pyraft_cpu_seconds_total", COUNTER, "Processor time of the node's two processes.",
-        lambda info: [((name,), used.cpu_seconds) for name, used in info["processes"].items()],
+        lambda info: [((name,), used.cpu_seconds) for name, used in processes(info).items()],
         ("process",),
     ),
     Measure(
         "pyraft_memory_bytes", GAUGE, "Memory of the node's two processes.",
-        lambda info: [((name,), used.memory_bytes) for name, used in info["processes"].items()],
+        lambda info: [((name,), used.memory_bytes) for name, used in processes(info).items()],
         ("process",),
     ),
     Measure(

@@ -6,6 +6,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pyraft_fast._output.redaction import REDACTED, without_secret_values
+from pyraft_fast._output.statistics import (
+    command_stats,
+    machine_write_times,
+    processes,
+)
 from pyraft_fast._server.web.history import SampleHistory
 from pyraft_fast._server.web.public import SUMMARIES
 from pyraft_fast._version import VERSION
@@ -51,7 +56,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
         "rates": history.rates(),
         "times": history.times_ms(),
         "busiest": history.busiest(),
-        "memory": {name: used.memory_bytes for name, used in info["processes"].items()},
+        "memory": {name: used.memory_bytes for name, used in processes(info).items()},
         "disk": {"size": info.get("disk_bytes", 0), "free": info.get("disk_free_bytes", 0)},
         "snapshot": {
             "index": info["snapshot_index"],
@@ -91,7 +96,7 @@ def _latest_errors(info: Mapping[str, Any]) -> dict[str, str]:
     """The message of the latest error of each of the program's commands."""
     errors = {}
     for name in info["program_commands"]:
-        stats = info["command_stats"].get(name)
+        stats = command_stats(info).get(name)
         if stats is None or not stats.latest_error:
             continue
         if name in info["commands_with_secrets"]:  # any part of the message may come from one
@@ -108,11 +113,11 @@ def _commands(info: Mapping[str, Any], history: SampleHistory) -> list[dict[str,
     commands = []
     for name in sorted({*info["program_commands"]}):
         command = {"name": name, "rate": rates.get(name, 0), "calls": 0, "errors": 0, "times": None}
-        stats = info["command_stats"].get(name)
+        stats = command_stats(info).get(name)
         if stats is not None:
             command.update(calls=stats.calls, errors=stats.failed + stats.refused)
             # The leader runs a machine's write, and the others only store its result.
-            times = info["stage_times"].get(name) or stats.times
+            times = machine_write_times(info).get(name) or stats.times
             if times.count:
                 command["times"] = [times.share_ns(share) / 1e6 for share in (0.5, 0.99)]
         commands.append(command)

@@ -71,7 +71,7 @@ class Shop(Machine):
 
     @read
     def time_decoding(self) -> float:
-        table: Any = self.orders
+        table: Any = self.orders  # a `StoredDict`, which no public name lets us decode directly
         began = time.thread_time()
         sum(order.amount for order in map(table.form.fetch, dict.values(table.data)))
         return time.thread_time() - began

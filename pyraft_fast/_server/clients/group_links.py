@@ -1,0 +1,31 @@
+"""RAFT.LINK, by which the nodes of other groups call this one on its client port.
+
+`_server.sharding` answers the calls. It knows nothing of connections, so we pass it the caller.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.words import Words
+from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.sharding.interface import LINK
+from pyraft_fast.errors import TryAgain
+
+COMMANDS: Final = Commands("cluster")
+
+
+@COMMANDS.connection(
+    "RAFT.LINK <HELLO|PROVE|CALL> argument ...",
+    "0.3.0",
+    "Carries the calls between groups.",
+    before_auth=True,
+    acl="connection",
+    before_joining=True,
+)
+def link(connection: Connection, words: Words) -> object:
+    handler = connection.front.dispatch_table.router.commands.get(LINK)
+    if handler is None:
+        raise TryAgain("this node was not started with --group or --groups")
+    return handler(connection.caller, words)
