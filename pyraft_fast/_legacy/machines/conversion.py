@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.machines.values import Level3ValueType
 from pyraft_fast._native._elements import HashOrder
 from pyraft_fast.machines._classes.shape import FieldMigration
+from pyraft_fast.machines._state.interfaces import ItemConversion
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import END, READ_NAMES
 from pyraft_fast.machines._versions.converters import converted
@@ -36,14 +37,14 @@ class CursorConversion:
         self._table, self._form = table, Level3ValueType(table.form)
         self._step = step
         self._databases = table.transaction.databases
-        self._ahead = self._databases.enter(f"{table.title}@ahead")
+        self._ahead = self._databases.enter(f"{table.store_name}@ahead")
         self._order = HashOrder()
 
     def current(self, name: str, stored: Any) -> Any:
         """A stored value as the new version stores it."""
         if _hash(name) < self.cursor or name in self._ahead.data:
             return stored
-        return converted(self._step, self._form, stored, self._table.title, name)
+        return converted(self._step, self._form, stored, self._table.store_name, name)
 
     def written(self, names: Iterable[str]) -> None:
         """A command of the new version has written these items."""
@@ -77,8 +78,8 @@ class CursorConversion:
             for name, stored in values.items():
                 data.keep(name, stored)
 
-        self._table.transaction.outcome.add_items(self._table.title, values, {})
-        self._databases.change(self._table.title, MIGRATE, put)
+        self._table.transaction.outcome.add_items(self._table.store_name, values, {})
+        self._databases.change(self._table.store_name, MIGRATE, put)
         self.cursor = max(self.cursor, cursor)
         if cursor == END and self._ahead.data:
             self._databases.change(self._ahead.number, MIGRATE, Store.flush)
@@ -92,8 +93,21 @@ class CursorConversion:
                 yield from names if start <= end else (name for name in names if _hash(name) < end)
 
 
+def begin_conversion(table: StoredDict, step: FieldMigration) -> None:
+    """Give a table a new conversion."""
+    # It has no `spare` store, which is used only where the log carries a write's changes.
+    table.conversion = cast(ItemConversion, CursorConversion(table, step))
+
+
+def conversion_of(table: StoredDict) -> CursorConversion:
+    """The conversion of a table that the catalog lists as converting."""
+    return cast(CursorConversion, table.conversion)
+
+
 def resume_conversion(table: StoredDict, step: FieldMigration, cursor: int) -> None:
     """Give a table the conversion that the catalog describes."""
-    table.conversion = table.conversion or CursorConversion(table, step)
-    table.conversion.cursor = cursor
-    table.store.background_jobs.add(table.conversion.prepare)
+    if table.conversion is None:
+        begin_conversion(table, step)
+    conversion = conversion_of(table)
+    conversion.cursor = cursor
+    table.store.background_jobs.add(conversion.prepare)

@@ -34,7 +34,6 @@ from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
 from pyraft_fast._commands.acl.entries import do_change as do_change_users
 from pyraft_fast._commands.acl.users import DELETE as DELETE_USERS
 from pyraft_fast._commands.acl.users import SET as SET_USER
-from pyraft_fast._commands.admin.machine_state import summaries
 from pyraft_fast._commands.admin.shared_settings import SHARE, do_share
 from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
@@ -67,6 +66,7 @@ from pyraft_fast._commands.upgrades import (
     MIGRATE,
     MachineVersions,
     NodeOffers,
+    VersionedMachines,
     is_converting,
 )
 from pyraft_fast._commands.words import Words
@@ -210,7 +210,7 @@ class Versions:
         self._warned: set[str] = set()
         self.folder = folder
 
-        machines = getattr(host, "machines", None)
+        machines: VersionedMachines | None = getattr(host, "machines", None)  # optional in a `Host`
         self.machines: MachineVersions = (
             MachineVersions() if machines is None else machines.versions
         )
@@ -834,7 +834,7 @@ class Versions:
         return {
             "level": agreement.level,
             "level_known": LEVEL,
-            "machines": summaries(self.host),
+            "machines": self.machines.summaries(),
             **self.machines.standing(),
             "processors": sorted({PROCESSOR, *processors} - {""}),
             "commands_refused": refused[:NAMES_SHOWN],

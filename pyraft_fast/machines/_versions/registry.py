@@ -221,7 +221,7 @@ class Registry(MachineVersions):
         """The reply to RAFT.TIMERS for one field. Raises CommandError or TryAgain."""
 
         def look(table: Any) -> list[Any]:
-            return [table.listing(which)] if table.title == field else []
+            return [table.listing(which)] if table.store_name == field else []
 
         for _, page in self._read_timers(look, is_strict=True):
             return page
@@ -369,6 +369,14 @@ class Registry(MachineVersions):
     def _is_rolled_out(self, machine: str) -> bool:
         driver = self._drivers.get(machine)  # none before the node serves
         return driver is not None and driver.is_shared(self.lineages[machine].newest)
+
+    def summaries(self) -> list[dict[str, Any]]:
+        summaries = []
+        for name, lineage in sorted(self.lineages.items()):
+            tables, timers = lineage.newest.tables, lineage.newest.shape.timers
+            count = sum(len(table.data) for field, table in tables.items() if field not in timers)
+            summaries.append({"name": name, "version": lineage.active, "items": count})
+        return summaries
 
     def report(self) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""
