@@ -1,16 +1,46 @@
-"""How Python code calls a node, whether that is in its process, in another worker or far away.
+"""How Python code calls a node, whether that runs in the same process or in another one.
+
+A *machine* is a user's class whose fields are replicated. `node[Orders].add("pen", 3)` looks like a
+method call, but it becomes a command: a list of *words*, which are a name and its arguments. The
+caller should get the same value or exception wherever the node is. And if an answer is lost, the
+call must be retried without adding the order twice.
 
     node[Orders].add(...) ─► methods ─► program ─┬─► the serving thread of this process
-                                                 └─► worker_lines ─► the worker that has the node
-    client[Orders].add(...) ─► methods ─► client ──► a member's client port
+                                                 └─► worker_lines ─► the process with the node
+    client[Orders].add(...) ─► methods ─► pyraft_fast.client ─► a member's client port
 
-| module | job |
-| --- | --- |
-| `methods`, `commands` | turn a call of a machine, or of any other command, into words |
-| `answers`, `failures` | encode answers and exceptions |
-| `sessions`, `operation` | the rules: what to send, and when to try again; no I/O and no clock |
-| `pending` | follows those rules from callbacks; the blocking client follows them in a loop |
-| `program`, `timers` | the calls of a node's own program |
-| `worker_frames`, `worker_lines` | the connections of workers |
-| `packed_calls`, `async_line` | those of clients |
+The *program* is the user's code that has made the node. Under a web server, it runs in several
+processes, the *workers*, which share one node (`_server.relay`). A *handler* is a function that
+implements a command. A call is *plain* if it has no timeout, unlike those of `node.retrying(5)`.
+
+Invariants
+----------
+- A retried write takes effect at most once. All its *attempts* carry the same session and number,
+  in a prefix called the *envelope*: `RAFT.ONCE session number deadline`.
+- A write fails with "it did not happen" only if no attempt can have taken effect. If one may
+  have, the caller gets Uncertain.
+- A forked child never uses its parent's sessions, or sends its parent's calls.
+
+Threads
+-------
+A call starts in its caller's thread, and ends in whichever thread gets the answer. A program's
+retries and timeouts run in the thread of `timers`, and those of an async client in its event loop.
+
+The modules
+-----------
+    methods           proxies that turn a machine's method calls into words
+    commands          the words of any other command
+    operation         the rules for retries, without I/O or a clock
+    sessions          the sessions and the clock estimate that go into envelopes
+    pending           drives an operation from callbacks; the blocking client uses a loop instead
+    program           sends each attempt of a program's call to wherever its node is
+    timers            a timer thread for those calls
+    blocked_threads   interrupts a thread that waits in a blocking command
+    worker_lines  a worker's connections to the node
+    worker_frames     the messages on those connections
+    async_line  an event loop's connection to a client port
+    packed_calls      the node's side of a Python client's calls
+    answers           decodes the answers of retried writes, and encodes errors
+    failures          rebuilds exceptions from error replies
+    snapshots         runs a machine's reads on a backup, without any node
 """

@@ -1,4 +1,9 @@
-"""Answers and errors on their way from a node to a caller in another process."""
+"""Decodes the answers that a node keeps as bytes, and encodes errors for other processes.
+
+The cluster stores the answer of a write in RAFT.ONCE, so that a retry can get it too. Such an
+answer therefore reaches us encoded: as a `PackedAnswer`, which is a machine's answer in msgpack, or
+as a `RawReply`, which is in Redis' protocol, RESP. A Python caller needs the value back.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +21,22 @@ from pyraft_fast.protocol._plain import unpack_plain
 
 
 def decode_answer(reply: object, has_details: bool = True) -> Any:
-    """The value in the reply to a write that may have been repeated.
+    """Return the value or the error in a write's reply. A reply that is not encoded stays as it is.
 
-    An error is returned, not raised. If the write has come again, that is a `ReplyError`.
+    The first attempt gets the exception itself. A retry gets a `ReplyError`, which describes the
+    exception in full if `has_details` is set and the node still remembers it.
     """
     if type(reply) is PackedAnswer:
         return unpack_plain(reply.data)
     if type(reply) is not RawReply:
         return reply
+
     if reply.error is not None:
         return reply.error
     if reply.details and has_details:
         return ReplyError(reply.details)
+
+    # RESP turns True into "OK" and a Decimal into text, so prefer the form that keeps types.
     if reply.typed_value:
         with contextlib.suppress(CommandError):  # another release has stored a class that we lack
             return objects.unpack(reply.typed_value)
@@ -43,7 +52,7 @@ def decode_resp(encoded: bytes) -> Any:
 
 
 def error_line(error: BaseException) -> str:
-    """An error with its classes, attributes and traceback, which `failure_of` can rebuild."""
+    """Encode an error, with its classes, attributes and traceback, for `failures.failure_of`."""
     if not isinstance(error, RaftException):
         return HandlerError(f"{type(error).__name__}: {text_of(error)}").wire()
     return details_of(error, pack_object) or error.wire()

@@ -1,4 +1,11 @@
-"""A connection to a node's client port, for an event loop. Commands are pipelined over it."""
+"""A connection to a node's client port, for an event loop. Commands are pipelined over it.
+
+The async client uses it, and so does a node that calls another Raft group. Replies carry no ids,
+but come in the order of the commands, so each goes to the oldest `Receiver` in a queue.
+
+A hung node may keep its socket open. So the connection closes itself if it expects a reply and no
+bytes arrive for `silence` seconds. Retrying is up to the caller.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +33,7 @@ class Receiver(Protocol):
 
 
 async def within(seconds: float, work: Awaitable[T], otherwise: str) -> T:
-    """Await something with a time limit. Raises TimeoutError."""
+    """Await `work`, or raise a TimeoutError whose message begins with `otherwise`."""
     try:
         return await asyncio.wait_for(work, seconds)
     except asyncio.TimeoutError:  # a separate class before Python 3.11
@@ -38,11 +45,11 @@ class AsyncLine(asyncio.BufferedProtocol):
 
     def __init__(self, member: Address, silence: float) -> None:
         self.member = member
-        self.cluster: object = None  # the one that a client's greeting has found
+        self.cluster: object = None  # the cluster that the client's handshake has identified
         self.is_open = True
         self.is_packed = False  # see `expect_packed`
         self._silence = silence  # seconds to wait for a pending reply; 0 means forever
-        self._patient_until = 0.0  # see `allow_silence`
+        self._patient_until = 0.0  # silence is no failure before this time
         self._parser = ReplyParser(text=True)
         self._waiting: deque[Receiver] = deque()
         self._last_contact = 0.0  # when data last arrived, or when waiting began
@@ -60,31 +67,34 @@ class AsyncLine(asyncio.BufferedProtocol):
         seconds: float,
         context: ssl.SSLContext | None = None,
     ) -> AsyncLine:
-        """Connect. Raises OSError."""
+        """Connect within `seconds`, over TLS if there is a `context`. Raises OSError."""
         loop = asyncio.get_running_loop()
         connecting = loop.create_connection(lambda: cls(member, silence), *member, ssl=context)
         _, line = await within(seconds, connecting, "no connection")
         return line
 
     def expect_packed(self) -> None:
-        """From now on, the connection carries packed calls, whose replies are bytes."""
+        """Stop decoding replies as text, because those of `packed_calls` are msgpack."""
         self.is_packed, self._parser = True, ReplyParser(text=False)
 
     def ask(self, data: bytes, count: int = 1) -> list[asyncio.Future[Any]]:
-        """Send commands; their answers come in order. Raises OSError."""
+        """Send the `count` commands in `data`, and return a future for each. Raises OSError."""
         answers = [self._loop.create_future() for _ in range(count)]
         self.send(data, *answers)
         return answers
 
     def send(self, data: bytes, *answers: Receiver) -> None:
-        """Send a command for each receiver. Raises OSError."""
+        """Send `data`, which holds one encoded command for each receiver. Raises OSError."""
         if not self.is_open:
             raise ConnectionResetError("the connection is closed")
+
+        # An idle connection is silent for a good reason, so count only from now.
         if not self._waiting:
             self._last_contact = self._patient_until = self._loop.time()
             if self._timer is None and self._silence:
                 self._timer = self._loop.call_later(self._silence, self._check_silence)
         self._waiting += answers
+
         if not self._out:
             self._loop.call_soon(self._write)
         self._out.append(data)
@@ -151,6 +161,7 @@ class AsyncLine(asyncio.BufferedProtocol):
         except ProtocolError as error:
             self.close(f"invalid reply: {error}")
             return
+
         waiting = self._waiting
         for reply in replies:
             if waiting:  # otherwise the node is explaining why it closes the connection

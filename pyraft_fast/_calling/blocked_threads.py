@@ -1,7 +1,9 @@
-"""The threads that wait in a machine's command with `waits=True`, so that they can be released.
+"""Interrupts a thread that waits in a blocking command, such as a method with `waits=True`.
 
-A leader task that is blocked in `oldest()` never sees its `ending`. It would wake up with the next
-payment, and deliver it beside the task of the new leader.
+A leader task is a function of the program that should run only while its node leads. Suppose its
+thread waits for the next payment in a queue when the node loses the leadership. The thread cannot
+check whether it should stop. It would wake up with that payment, and deliver it at the same time as
+the new leader's task. So we record each such wait, and `_server.tasks` ends it with `release`.
 """
 
 from __future__ import annotations

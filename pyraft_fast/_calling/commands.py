@@ -15,18 +15,24 @@ from pyraft_fast.errors import CommandError
 
 
 class CommandCall:
-    """The `words` for a caller's values, which are mostly text. Raises CommandError."""
+    """Converts a caller's arguments to a command's `words`, and its reply to a Python value.
+
+    Raises CommandError if an argument cannot be sent.
+    """
 
     __slots__ = ("_is_data_command", "_name", "words")
 
     def __init__(self, values: tuple[object, ...]) -> None:
         self._name = words_of(values[:1])[0].lower()
+
+        # Data commands, such as SET and LPUSH, are the built-in ones that Lua scripts may call.
         self._is_data_command = is_callable_from_script(self._name)
         if not self._is_data_command:  # such as a handler, which may take a bool
             values = tuple(int(value) if isinstance(value, bool) else value for value in values)
         self.words = words_of(values)
 
-        # The log would refuse any other record, or turn its tuples into lists.
+        # A record is a list or dict that is stored as a value. It has to pass through the log,
+        # which would refuse other types in it, or turn its tuples into lists.
         if self._is_data_command and not is_plain(self.words):
             raise CommandError(
                 "outside a handler, a record can hold only lists, dicts, str, bytes, bool, None, "

@@ -1,4 +1,18 @@
-"""Maps error replies to exception classes: ours, or the program's own."""
+"""Rebuilds an exception from an error reply, so that `except KeyError` works across processes.
+
+A reply is one line that begins with a code word. That usually selects the class:
+
+    TRYAGAIN ...    our TryAgain
+    SOLDOUT ...     the program's subclass of RaftException with `code = "SOLDOUT"`
+    ERR ...         CommandError, unless the text says that the program's code has raised
+
+If the program has raised, say, a KeyError, `errors.blend` makes an exception that is both a
+KeyError and our HandlerError, so the caller may catch either. A reply for a Python caller may also
+carry *details*: the exception's classes, arguments, attributes and traceback.
+
+Replies come from the network. So we use only classes that are already imported, and do not call
+their `__init__`.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +58,7 @@ OURS: Final = _ours()
 
 
 def failures_with(own: Iterable[type[Exception]]) -> Failures:
-    """Our classes and the given ones. Raises ConfigError if one reuses a code of ours."""
+    """Return a table of our classes and the program's. Raises ConfigError if one is unusable."""
     failures: dict[str, type[Exception]] = dict(OURS)
     for given in own:
         if not (isinstance(given, type) and issubclass(given, Exception)):
@@ -74,6 +88,7 @@ def failure_of(
     refusal = read_refusal(reply)
     if refusal is not None:
         return refusal
+
     failed_as = HandlerError if is_own_program else HandlerFailed
     reply, details = read_details(reply, partial(unpack_object, script=module))
     message = str(reply)[len(reply.code) + 1 :]
@@ -83,6 +98,7 @@ def failure_of(
         kind = next((one for one in kinds if getattr(one, "code", "") == reply.code), None)
     if kind is None:
         return ReplyError(str(reply))
+
     failed = read_failure(message) if kind is CommandError else None
     if failed is not None and details is None:  # only the name of the class is known
         name, text = failed
@@ -97,6 +113,7 @@ def failure_of(
         if kind.__str__ is not RaftException.__str__:  # it may need attributes that were not sent
             kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
         error = kind.__new__(kind, message)  # skip `__init__`, which may take other arguments
+
     if details is not None:
         _restore(error, details)
     add_origin(error)
@@ -137,6 +154,8 @@ def _lookup(module: str, name: str) -> type | None:
 def _find_class(code: str, module: str) -> type[RaftException] | None:
     """The imported class that declares this code. If there are several, the one in `module`."""
     found = {cls for cls in subclasses_of(RaftException) if vars(cls).get("code") == code}
+
+    # A program may use the codes ASK and MOVED for its own errors, and then its class wins.
     if len(found) > 1:
         found -= {errors.Ask, errors.Moved}
     if len(found) > 1:

@@ -2,6 +2,13 @@
 
 Each command has an ordinary signature, so frameworks can inspect it. For example,
 `app.put("/orders/{id}")(node[Orders].add)` makes it a FastAPI route.
+
+    node[Orders]         `MachineCalls` gives a `Calls` proxy, whose methods return awaitables
+    node.sync[Orders]    `Waiting` gives a proxy whose methods block
+    ordered calls        `OrderedSender` gives a `Calls` proxy that sends one call at a time
+
+A proxy only encodes the arguments. Its node or client supplies `ask`, the function that sends them.
+A call is under way as soon as it is made, even if nobody awaits it.
 """
 
 from __future__ import annotations
@@ -67,12 +74,19 @@ class Calls(Proxy):
                 f"{self._kind.__name__} has no command {name!r}: only methods marked @write or "
                 "@read can be called from outside"
             )
+
+        # Once the function is in the instance's dict, Python finds it without `__getattr__`.
         call = _call(method, self._ask, _answering(self._kind))
         vars(self)[name] = call
         return call
 
 
 def _answering(kind: type[Machine]) -> Callable[..., Answer[Any]]:
+    """Return the factory for the awaitables of a machine's calls.
+
+    During an upgrade, an earlier version of the machine may run the call, and raise its own copy of
+    an exception class. `AnswerInRollout` lets the caller catch that as the current class.
+    """
     packages = {cls.__module__.partition(".")[0] for cls in classes_of(kind).values()}
     return partial(AnswerInRollout, packages) if kind.machine_earlier else Answer
 
@@ -80,9 +94,13 @@ def _answering(kind: type[Machine]) -> Callable[..., Answer[Any]]:
 def _call(
     method: Method, ask: Ask, answering: Callable[..., Answer[Any]]
 ) -> Callable[..., Answer[Any]]:
+    """Build the proxy's function for one method, with the method's name and signature."""
     name = method.name
     answer = method.answer
     encoders = [parameter.form.word for parameter in method.parameters]
+
+    # A call that passes exactly this many arguments, all by position, needs no binding to the
+    # signature. No call matches -1.
     count = -1 if method.keywords else len(encoders)
 
     def call(*args: Any, **kwargs: Any) -> Answer[Any]:
@@ -137,6 +155,8 @@ class MachineCalls:
 
 
 class _WaitingCalls(Proxy):
+    """Wraps each method of a `Calls` proxy, so that it waits for its answer."""
+
     _calls: Calls
 
     def __init__(self, calls: Calls) -> None:
@@ -171,7 +191,7 @@ class OrderedSender:
         self._start_anew()
 
     def _start_anew(self) -> None:
-        """A forked process would wait forever for the answers to its parent's calls."""
+        """Empty the queue. A forked child would wait forever behind its parent's calls."""
         self._lock = threading.Lock()
         self._queue: deque[Future] = deque()  # the first one has been sent
         self._pid = os.getpid()
@@ -181,13 +201,16 @@ class OrderedSender:
         return Calls(kind, self._add)  # type: ignore[return-value]
 
     def _add(self, words: list[Any]) -> Future:
+        """Queue a call, and send it if it is first. Raises TryAgain if the queue is full."""
         if self._pid != os.getpid():
             self._start_anew()
+
         call = Future(words)
         with self._lock:
             ahead = len(self._queue)
             if ahead < CALLS_MAX:
                 self._queue.append(call)
+
         if ahead >= CALLS_MAX:
             raise TryAgain(f"{CALLS_MAX:,} ordered calls are waiting; await some of them first")
         if not ahead:
@@ -195,17 +218,20 @@ class OrderedSender:
         return call
 
     def _send(self, call: Future | None) -> None:
-        while call is not None:  # a loop, because many calls in a row may be answered at once
+        """Send the first call in the queue, and further ones until an answer has to be awaited."""
+        while call is not None:  # Recursion could overflow if many calls are answered at once.
             if call.is_abandoned:
                 call = self._skip(call)
                 continue
+
             try:
                 sent = self._ask(with_words(call.cmd, list(call.cmd)))
-            except BaseException:  # of a signal handler; later calls must not wait for this one
+            except BaseException:  # A signal handler has raised. Do not leave the queue stuck.
                 sent = Future(call.cmd)
                 sent.set(Uncertain("the call was interrupted"))
                 self._continue(call, sent)
                 raise
+
             call.depend_on(sent)
             if not sent.done():
                 sent.add_done_callback(partial(self._continue, call))

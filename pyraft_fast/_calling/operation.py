@@ -1,19 +1,30 @@
-"""The rules for retries, which every way of calling follows.
+"""The rules for retries: what to send, when to try again, and what to tell the caller.
 
-An `Operation` is one command and its attempts. A write is wrapped in RAFT.ONCE with the same number
-on every attempt, so it takes effect once. Other commands are sent as they are, and may run twice.
+An `Operation` is one command and its attempts. Its driver calls `envelope` before each attempt,
+`failed` after one that fails, and `end` when it is over. A write has the same RAFT.ONCE number on
+every attempt, so it takes effect once. Other commands are sent as they are, and may run twice.
 
 TRYAGAIN, CLUSTERDOWN and LOADING mean that an attempt had no effect. After UNCERTAIN or a lost
-connection, sending the write again reveals its outcome. A write may take effect only in the first
-part of its timeout, which leaves its caller time to learn that a late one was refused.
+connection, the write is *in doubt*, and sending it again reveals its outcome.
 
-An error that follows such a doubt may be the write's stored answer. But it may also come from a
-node that has refused the repeat unseen, as a full one does. So the next attempt is a *probe*: the
-same write with the deadline 0, which cannot run. It gets the stored answer if there is one.
-Otherwise an earlier attempt may still be on its way, and the attempts go on.
+Two deadlines
+-------------
+With a timeout of 20 s, the caller waits for 20 s, but the envelope's deadline is after 15 s. From
+then on, the cluster refuses the write with TOOLATE unless it has happened. That leaves 5 s in which
+a retry can get a definite answer.
 
-A *plain* call has no timeout, and its first answer is final. Only if its node is gone, as when
-another worker takes it over, is it retried for a few seconds.
+A plain call has no timeout, and its first answer is normally final. But if the process with its
+node is gone, it is retried for a few seconds, while another worker takes the node over.
+
+Probes
+------
+    attempt 1    the connection is lost
+    attempt 2    OOM
+
+That error may be the write's stored answer. But a full node also refuses a write without looking at
+its session, so attempt 1 may have succeeded. The next attempt is therefore a *probe*: the same
+write with the deadline 0, which cannot run. It gets the stored answer if there is one. Otherwise
+attempt 1 may still be on its way, and the attempts go on.
 
 Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a monotonic clock.
 """
@@ -42,14 +53,18 @@ from pyraft_fast.machines._classes.shape import Method
 
 TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
 SILENCE_SECONDS: Final = 5.0  # a healthy node replies within half of this
-TAKEOVER_SECONDS_MAX: Final = 8.0  # that a plain call waits for a node; less than `Answer.get` does
-PLAIN_WRITE_SECONDS: Final = 600.0  # in which it may take effect; a busy cluster only delays it
-SHARE: Final = 0.75  # the part of its timeout in which any other write may take effect
+# How long a plain call waits for a node. It is less than the default timeout of `Answer.get`.
+TAKEOVER_SECONDS_MAX: Final = 8.0
+# The envelope's deadline for a plain write. It is long, so that a busy cluster only delays it.
+PLAIN_WRITE_SECONDS: Final = 600.0
+# For any other write, the envelope's deadline comes after this fraction of the timeout.
+SHARE: Final = 0.75
 PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles each time
 PAUSE_SECONDS_MAX: Final = 0.5
-TAKEOVER_PAUSE_SECONDS: Final = 0.05  # looking for a node costs no request
-# These replies to a probe are no stored answer. The last two come from release 0.7, which takes a
-# probe for a write.
+# The longest pause while no process has the node. It is short, since a check sends no request.
+TAKEOVER_PAUSE_SECONDS: Final = 0.05
+# A probe that gets one of these has not found a stored answer. The last two come from nodes of
+# release 0.7, which check a probe like any other write.
 NOT_STORED: Final = (TooLate, Forgotten, OutOfMemory, NoPerm)
 
 
@@ -60,7 +75,7 @@ class CommandKind(NamedTuple):
     is_read: bool = False  # if neither, the command is about the node itself
     waits: bool = False  # it may block indefinitely
     key_at: int = 0  # the position of its first key, if that is fixed
-    may_repeat: bool = True  # even if an earlier attempt may have run
+    may_repeat: bool = True  # it may be retried even if an earlier attempt may have run
     method: Method | None = None  # if it is a call to a machine
     module: str = ""  # where that machine is defined
 
@@ -75,7 +90,7 @@ def kind_of(machine: type, method: Method) -> CommandKind:
 
 
 class Operation:
-    """One command and its attempts, which follow one another. `seconds` is None if it is plain."""
+    """One command and its attempts. `seconds` is its timeout, or None for a plain call."""
 
     __slots__ = (
         "_has_doubts",
@@ -109,7 +124,7 @@ class Operation:
         self.clock = clock
         self.is_plain = seconds is None
         self.deadline = inf if seconds is None else now + seconds
-        self.tries = 0  # that have failed
+        self.tries = 0  # the number of failed attempts
         self._seconds = TAKEOVER_SECONDS_MAX if seconds is None else seconds
         self._sessions = sessions
         self._session: ClientSession | None = None
@@ -128,12 +143,16 @@ class Operation:
         self._sent_at = now
         if not self.kind.is_write:
             return []
+
         session = self._session
         if session is None:
             session = self._session = self._sessions.take()
         if self._is_probe_due:
             self._is_probe_sent = True
             return make_envelope(session.name, session.number, PROBE_MS)
+
+        # The deadline is fixed by our clock, and then converted to the cluster's. These steps are
+        # separate because `_is_too_late_by_mistake` may ask for a new conversion alone.
         if self.kind.waits or not session.until:
             seconds = PLAIN_WRITE_SECONDS if self.is_plain else SHARE * (self.deadline - now)
             session.until = now + seconds
@@ -146,15 +165,18 @@ class Operation:
         return max(0.001, self.deadline - now)
 
     def goes_on(self, now: float) -> None:
-        """Begin the timeout anew. It does not run while a command is blocked on a healthy node."""
+        """Restart the timeout. The time that a command blocks on a healthy node does not count."""
         self.deadline = now + self._seconds
 
     def deadline_after(self, moment: float) -> float:
-        """When a queued command, even a plain one, gives up if no answer follows `moment`."""
+        """Return when a queued command times out, if its queue last moved at `moment`.
+
+        This limit applies to plain calls too.
+        """
         return max(self._made_at, moment) + self._seconds
 
     def count_from(self, moment: float) -> None:
-        """Like `goes_on`, for a moment that may lie before the command was made."""
+        """Allow a full timeout from `moment` on, unless the deadline is later already."""
         self.deadline = max(self.deadline, moment + self._seconds)
 
     def end(self) -> None:
@@ -178,18 +200,25 @@ class Operation:
             self._has_doubts = True
         if self._has_doubts and not self.kind.may_repeat:
             return error
+
+        # The probe has found no answer, so go back to sending the real write.
         if was_probe and type(error) in NOT_STORED:
             self._is_probe_due = False
             return self._next_attempt(now, has_no_node)
+
+        # A plain call has no deadline, and is retried only if it gets one here.
         is_too_late = self._is_too_late_by_mistake(error, now)
         if (has_no_node or is_too_late) and self.deadline == inf:
             self.goes_on(now)
         if self.deadline == inf:
             return self._explained(error)
+
+        # An error that no retry would cure is final, unless it may hide an earlier success.
         if not (is_too_late or self._is_passing(error)):
             if was_probe or not self._leaves_doubts(error):
                 return self._explained(error)
             self._is_probe_due = True
+
         if self._was_blocked(now):
             self.goes_on(now)
         self._last_error = error
@@ -197,11 +226,12 @@ class Operation:
 
     def _leaves_doubts(self, error: BaseException) -> bool:
         """Whether an earlier attempt may have taken effect, whatever this error says."""
-        if type(error) in (TooLate, Forgotten):  # the write's session was looked at
+        if type(error) in (TooLate, Forgotten):  # The cluster has checked the session for these.
             return False
         return self._has_doubts and self.kind.is_write
 
     def _next_attempt(self, now: float, has_no_node: bool) -> float | RaftException:
+        """Count a failure. Return the pause before the next attempt, or an error if time is up."""
         self.tries += 1
         pause = self._pause()
         if has_no_node:
@@ -215,24 +245,31 @@ class Operation:
         return type(error) is Uncertain or (isinstance(error, SURELY_NOT) and error.code in OURS)
 
     def _is_too_late_by_mistake(self, error: BaseException, now: float) -> bool:
-        """Whether a write that got TOOLATE may have a new deadline. No earlier attempt can run."""
+        """Whether the error is a TOOLATE although the caller still has time.
+
+        The write then gets a new deadline. That is safe, because TOOLATE proves that the earlier
+        attempts have not taken effect, and no longer can.
+        """
         if type(error) is not TooLate:
             return False
-        if self.kind.waits:  # it was blocked for a day
+        if self.kind.waits:  # It has been blocked for longer than the cluster allows.
             return True
         if self._session is None or now >= self._session.until:
             return False
+
+        # By our clock, the deadline has not passed, so our estimate of the cluster's clock is
+        # behind. A local read of that clock on an idle node can cause this. Take a new sample.
         self._session.until_ms = 0
-        self.clock.forget()  # on an idle node, a local read shows an old time
+        self.clock.forget()
         return True
 
     def _was_blocked(self, now: float) -> bool:
-        """Whether the attempt has waited because its command asked for that."""
+        """Whether a blocking command's attempt has waited for long. Each attempt counts once."""
         sent_at, self._sent_at = self._sent_at, inf
         return self.kind.waits and now - sent_at > SILENCE_SECONDS
 
     def _pause(self, member_count: int = 1) -> float:
-        """The other members are tried at once. After that, the pauses grow."""
+        """Return 0 until each member has been tried, then an exponential backoff with jitter."""
         rounds = self.tries - member_count
         if rounds < 0:
             return 0.0
@@ -242,7 +279,7 @@ class Operation:
     # Errors for the caller
 
     def _explained(self, error: BaseException) -> BaseException:
-        """A final error. If the attempts have used up a write's time, it says what they got."""
+        """Return a final error. TOOLATE hides the cause of the delay, so add the previous error."""
         if type(error) is not TooLate:
             return error
         text = f"{self.name}: {error}"
@@ -272,6 +309,7 @@ class Operation:
         return (self._has_doubts or is_in_flight) and not self.kind.is_read
 
     def _refusal(self, text: str) -> RaftException:
+        """Build an "it did not happen" error, with the last error's class if it fits."""
         for kind in SURELY_NOT:
             if isinstance(self._last_error, kind):
                 return kind(text)

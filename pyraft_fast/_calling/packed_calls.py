@@ -1,8 +1,12 @@
-"""The node's end of a client's connection that carries calls to machines, with their types.
+"""The node's side of a Python client's calls to machines.
+
+The arguments of a Redis command are strings, but a machine's method takes numbers, lists and
+records. So our client packs them with msgpack, which keeps their types.
 
 After `CLIENT SETINFO CALLS PACKED`, a command is the name of a machine's command and one msgpack
-string with its arguments, optionally inside RAFT.ONCE and followed by a `traceparent`. A reply is
-one msgpack string, or an error. From there on, a call takes the same way as any client's command.
+string with its arguments, optionally inside RAFT.ONCE and followed by an OpenTelemetry
+`traceparent`. A reply is one msgpack string, or an error. Once it is unpacked, a call passes the
+same checks as any client's command (`_commands.gate`).
 """
 
 from __future__ import annotations
@@ -29,41 +33,55 @@ MACHINE: Final = Source.MACHINE
 
 
 def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
-    """A call with one word for each argument. `find` looks up a command. Raises CommandError."""
+    """Expand a packed call to one word for each argument, and keep its envelope.
+
+    `find` looks up a command by name. Raises CommandError if the call is malformed.
+    """
     envelope, inner = split_envelope(words)
     if len(inner) not in (2, 3):
         raise CommandError("a packed call is a name and its packed arguments")
     name, packed, *trace = inner
+
     command = find(name)
     if command is None or command.refusal is not None:
         return wrap(envelope, [name])  # the gate will refuse it
     if command.whole.spec.source is not MACHINE:  # other commands rely on getting text
         raise CommandError("this connection carries only calls to machines")
+
     try:
         arguments = unpack_words(raw(packed), 1)
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments are not valid msgpack: {error}") from None
     if type(arguments) is not list or len(arguments) > ARGC_MAX:
         raise CommandError(f"the arguments are a list of at most {ARGC_MAX:,} values")
+
+    # The prefix PREPARED marks an argument that needs no further validation. A client must not be
+    # able to claim that, so such bytes are passed on as text.
     for at, argument in enumerate(arguments):
-        if type(argument) is bytes and argument.startswith(PREPARED):  # it would skip its checks
+        if type(argument) is bytes and argument.startswith(PREPARED):
             arguments[at] = text(argument)
+
     traceparent = checked_trace(trace[0]) if trace else None
     return machine_call([*envelope, name, *arguments], REMOTE, traceparent)
 
 
 def pack_reply(value: Any, has_details: bool, shows_traceback: bool) -> Any:
-    """The reply for an answer or an error."""
+    """Return an answer as msgpack, or an error as an exception for the RESP encoder.
+
+    With `has_details`, an error carries what `failures` needs to rebuild it.
+    """
     if value is NO_REPLY:
         return value
     if type(value) is PackedAnswer:
         return value.data
     if type(value) is RawReply:
         value = decode_answer(value, has_details)
+
     if isinstance(value, RaftException):
         if not has_details:
             return value
         return with_details(ReplyError(error_line(value)), shows_traceback)
+
     try:
         return pack_plain(value)
     except (TypeError, ValueError, RecursionError) as error:
@@ -71,7 +89,7 @@ def pack_reply(value: Any, has_details: bool, shows_traceback: bool) -> Any:
 
 
 def as_text(word: Any) -> str:
-    """An argument as a Redis client would write it, for monitors and for users' rules."""
+    """Return an argument as a Redis client would write it, for MONITOR and for ACL rules."""
     if isinstance(word, str):
         return word
     if type(word) is bytes:

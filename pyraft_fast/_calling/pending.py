@@ -1,12 +1,16 @@
-"""Takes calls through their attempts from callbacks, so that a call costs no task and no timer.
+"""Drives calls through their attempts with callbacks, so that none needs its own task or timer.
+
+A `PendingCall` is the caller's future. Its `Operation` decides about retries, and its `Sender`
+makes the attempts.
 
     Sender.admit ─► Sender.send ─► a transport ─► PendingCall.finish
                          ▲              └───────► PendingCall.failed ─► a pause ─┐
                          └───────────────────────────────────────────────────────┘
 
-Calls beyond `UNDER_WAY_MAX` queue, so that a burst of writes needs no more sessions than that. Time
-in the queue is free only while answers arrive (law 6). Reads have a queue of their own, and calls
-that may block have none.
+Each write in flight needs a session, which the cluster has to store. So only `UNDER_WAY_MAX` writes
+are in flight, and the others queue. A queued call's timeout restarts whenever a call ahead of it is
+answered: a long backlog only delays it, but an outage fails it. Reads have a queue of their own.
+Blocking commands bypass the queues, since they could hold their places forever.
 
 Only one thread at a time works on a call's attempts. Its timeout may strike in any thread.
 """
@@ -24,11 +28,13 @@ from pyraft_fast.errors import TryAgain, Unavailable
 from pyraft_fast.future import Future
 
 UNDER_WAY_MAX: Final = 1000  # writes in flight, and as many reads
-# Calls that leave together. If all of a turn did, the node would idle while a program makes them,
-# and the program while the node runs them.
+# A connection writes to its socket once it has gathered this many calls. If it waited for all of a
+# burst, the node would idle while the program makes them, and the program while the node runs them.
 GATHERED_MAX: Final = 16
-ARMED_SECONDS_MAX: Final = 1.0  # so that no timer outlives the last call for long
-SCAN_SECONDS: Final = 0.00001  # between two looks at the deadlines, for each call
+# Timers are never cancelled. They are kept short, so that none outlives the last call for long.
+ARMED_SECONDS_MAX: Final = 1.0
+# The least pause between two scans for timeouts, per call: 10,000 calls are scanned every 0.1 s.
+SCAN_SECONDS: Final = 0.00001
 
 
 class Carrier(Protocol):
@@ -50,16 +56,18 @@ class PendingCall(Future):
         Future.__init__(self, operation.words, target)
         self.operation = operation
         self.carrier: Carrier | None = None
-        self.number = 0  # by which the carrier knows it
-        self.queue: SendQueue | None = None  # that it waits in, or has a place of
+        self.number = 0  # the id of the current attempt on its connection
+        self.queue: SendQueue | None = None  # where the call waits, or holds a place
         self._sender = sender
         self._is_sent = self._is_late = False
 
     # For transports
 
     def may_send(self) -> bool:
-        """Ask this just before an attempt leaves. If it is False, the call has ended."""
-        self._is_sent = True  # before looking at `_is_late`; `time_out` does the reverse
+        """Mark an attempt as sent, or end the call and return False if it is late or cancelled."""
+        # `time_out` may run in another thread. Each of us sets its own flag before it reads the
+        # other's, so a call is never both sent and reported as "did not happen".
+        self._is_sent = True
         operation = self.operation
         if self._is_late:
             self.finish(operation.timed_out())
@@ -72,7 +80,7 @@ class PendingCall(Future):
     def failed(
         self, error: BaseException, is_lost: bool = False, has_no_node: bool = False
     ) -> None:
-        """An attempt has failed, or could not be made; see `Operation.failed`."""
+        """Schedule a retry, or end the call, as `Operation.failed` decides from these arguments."""
         sender = self._sender
         outcome = self.operation.failed(error, sender.clock.time(), is_lost, has_no_node)
         self.carrier, self._is_sent = None, False
@@ -97,7 +105,11 @@ class PendingCall(Future):
         return self.operation.deadline
 
     def time_out(self) -> None:
-        """Tell the caller that its time is up. An attempt in flight keeps its session."""
+        """Tell the caller that its time is up.
+
+        Only a queued call ends here. Any other keeps its session and its place until its attempt
+        returns or its retry is due, because a session must not have two writes in flight.
+        """
         self._is_late = True
         operation, queue = self.operation, self.queue
         if queue is not None and queue.withdraw(self):
@@ -111,7 +123,7 @@ class PendingCall(Future):
     # As a future
 
     def abandon(self) -> None:
-        """See `Future`."""
+        """Give up the answer, so that a blocking command stops waiting on the node."""
         Future.abandon(self)
         self._tell_carrier()
 
@@ -125,12 +137,13 @@ class PendingCall(Future):
             carrier.interest_changed(self)
 
     def _wait(self, timeout: float | None, left: float | None = None) -> None:
+        """Block for the answer. The connection may use this thread to read its socket meanwhile."""
         carrier = self.carrier
         Future._wait(self, timeout, None if carrier is None else carrier.wait_for(self, timeout))
 
 
 class SendQueue:
-    """A number of places for calls in flight, and the calls that wait for one. For any thread."""
+    """A first-come, first-served semaphore for calls in flight. Any thread may use it."""
 
     def __init__(self) -> None:
         self.waiting: OrderedDict[PendingCall, None] = OrderedDict()
@@ -172,8 +185,8 @@ class Sender:
     def __init__(self, clock: LoopClock) -> None:
         self.clock = clock
         self.calls: dict[PendingCall, None] = {}  # all that have not ended
-        self._limited: dict[PendingCall, None] = {}  # those that can time out in flight
-        self._armed_at = inf
+        self._limited: dict[PendingCall, None] = {}  # the calls whose deadlines we watch
+        self._armed_at = inf  # when the timer fires next
         self._writes = SendQueue()
         self._reads = SendQueue()
 
@@ -191,6 +204,8 @@ class Sender:
         operation = call.operation
         if operation.kind.waits:
             return True
+
+        # A plain call has no timeout of its own, but its wait in the queue is limited.
         queue = call.queue = self._writes if operation.kind.is_write else self._reads
         has_place = queue.enter(call)
         if not (has_place and operation.is_plain):
@@ -204,6 +219,8 @@ class Sender:
         queue, call.queue = call.queue, None
         if queue is None:
             return
+
+        # A call that failed because the cluster is unavailable does not count as progress.
         if queue.waiting and not isinstance(value, Unavailable):
             queue.answered_at = self.clock.time()
         following = queue.release()
@@ -212,22 +229,27 @@ class Sender:
 
     def _limit(self, call: PendingCall) -> None:
         """Let a call time out at its deadline, even in the middle of an attempt."""
-        self._limited[call] = None  # before looking at `_armed_at`; `_expire` does the reverse
+        # Add the call before reading `_armed_at`. `_expire` resets that before it lists the calls,
+        # so either it sees this call, or we see that a timer is needed.
+        self._limited[call] = None
         if call not in self.calls:  # another thread has taken it from the queue, and ended it
             self._limited.pop(call, None)
+
         deadline = call.deadline()
         if deadline < self._armed_at:
             self._arm(deadline)
 
     def _arm(self, deadline: float) -> None:
-        """One timer serves all calls, since nearly all are answered long before their deadline."""
+        """Set the timer. One serves all calls, since few of them ever reach their deadline."""
         now = self.clock.time()
         armed_at = self._armed_at = min(deadline, now + ARMED_SECONDS_MAX)
         self.clock.call_later(armed_at - now, lambda: self._expire(armed_at))
 
     def _expire(self, armed_at: float) -> None:
+        """Time out the overdue calls, and set the timer for the earliest of the others."""
         if armed_at != self._armed_at:  # an earlier timer has replaced this one
             return
+
         self._armed_at = earliest = inf
         now = max(self.clock.time(), armed_at)
         calls = list(self._limited)
@@ -238,5 +260,6 @@ class Sender:
             else:
                 self._limited.pop(call, None)
                 call.time_out()
+
         if earliest < self._armed_at:
             self._arm(max(earliest, now + SCAN_SECONDS * len(calls)))

@@ -1,7 +1,11 @@
-"""The calls of a node's own program, in the worker that has the node and in the others.
+"""Sends the calls of a node's own program to whichever process runs the node.
 
-A plain call in the node's process goes straight to the engine, and needs none of this. Any other
-is a `PendingCall`, and each of its attempts goes to wherever the node is at that moment.
+The node's *engine* passes commands to the serving thread of this process. A plain call goes
+straight to it if the node runs here. Any other call may need retries, and becomes a `ProgramCall`.
+The node can move between two attempts, as when its worker dies and this one takes over. So each
+attempt asks `engine.elsewhere()` again.
+
+`ProgramSender` does that work. `RetryingCalls` is the object that `node.retrying(5)` returns.
 """
 
 from __future__ import annotations
@@ -38,7 +42,10 @@ TIMEOUT_SECONDS_MAX: Final = 24 * 3600.0  # RAFT.ONCE takes no later deadline
 
 
 def too_many_calls() -> TryAgain:
-    """The program's form of back-pressure. With a client, we stop reading its socket instead."""
+    """Build the error for a program with too many open calls.
+
+    We slow a network client down by not reading its socket, but can only refuse the program.
+    """
     return TryAgain(
         "too many commands of this process are waiting for their answers; this one was not "
         "executed: wait for some of them, then try it again"
@@ -126,7 +133,11 @@ class RetryingCalls(MachineCalls):
 
 
 class ProgramCall(PendingCall):
-    """A call to a machine at a read `level`, or any other command with its words `packed`."""
+    """A program's call that may be retried.
+
+    A call to a machine may have a read `level`. Any other command has its words in `packed`, so
+    that all attempts send the same, even if the caller changes an argument meanwhile.
+    """
 
     __slots__ = ("level", "packed")
 
@@ -136,10 +147,12 @@ class ProgramCall(PendingCall):
     def failed(
         self, error: BaseException, is_lost: bool = False, has_no_node: bool = False
     ) -> None:
-        """See `PendingCall`."""
+        """Retry or end the call. With a timeout, even an unknown command is worth a retry."""
         is_unknown = isinstance(error, UnknownCommand) and error.name == self.cmd[0]
         if is_unknown and not self.operation.is_plain:
-            error = TryAgain(str(error))  # the node belongs to a worker with another release
+            # Our program has the command, so the node must be in a worker with another release.
+            # That may end soon, when the web server has finished its reload.
+            error = TryAgain(str(error))
         PendingCall.failed(self, error, is_lost, has_no_node)
 
 
@@ -155,7 +168,7 @@ class ProgramSender(Sender):
         self._start_anew()
 
     def _start_anew(self) -> None:
-        """A forked process lacks its parent's threads, and must not send its parent's calls."""
+        """Start with no calls and new timers. A forked child must not use those of its parent."""
         Sender.__init__(self, self._given_clock or Timers())
         self._pid = os.getpid()
 
@@ -169,13 +182,20 @@ class ProgramSender(Sender):
         name = words[0]
         machines = self.node.machines
         method = machines.methods[name]
+
+        # The pinned name includes our version of the machine, as in `orders.add@2`.
         words[0] = machines.pinned_names[name]
+
         if timeout is None and (engine.remote is None or engine.elsewhere() is None):
             if method.is_write:
                 return engine.submit(words)  # type: ignore[no-any-return]
             return engine.submit_read(words, level, method.waits)  # type: ignore[no-any-return]
-        if method.is_write and engine.in_handler():  # refused now, but a later attempt would pass
+
+        # Let the engine decide whether a handler may write. A later attempt would come from the
+        # timer thread, and escape that check.
+        if method.is_write and engine.in_handler():
             return engine.submit(words)  # type: ignore[no-any-return]
+
         kind = self._kinds.get(name)
         if kind is None:
             release = machines.versions.lineages[name.partition(".")[0]].newest
@@ -198,7 +218,7 @@ class ProgramSender(Sender):
     def request(
         self, words: list[Any], target: int, blocks: bool, timeout: float | None = None
     ) -> Future:
-        """Send any command to the node, in whichever worker that is."""
+        """Send any command to the node, wherever it runs. `target` selects the handler table."""
         words = self._with_real_name(words, target)
         call = self._new_call(words, self._kind_in_table(words, target), timeout, target)
         try:
@@ -209,7 +229,10 @@ class ProgramSender(Sender):
         return self._start(call, blocks)
 
     def _with_real_name(self, words: list[Any], target: int) -> list[Any]:
-        """Only its real name shows that `RAFT TIMER` is a write; see `raft_spellings`."""
+        """Turn a spelling such as `RAFT TIMER` into the real name, which shows if it is a write.
+
+        The words stay as they are if the program has its own handler for the first one.
+        """
         real = None if target else respelled(words)
         if real is None:
             return words
@@ -224,9 +247,14 @@ class ProgramSender(Sender):
         spec = worker.table.resolve(words[0])
         if spec is None:
             return CommandKind(is_read=True)
-        if not target and spec.name in (ONCE, END):  # the program has sessions of its own
+
+        # A program that sends RAFT.ONCE itself manages its own sessions, so add no envelope.
+        if not target and spec.name in (ONCE, END):
             return CommandKind(waits=self._kind_in_table(inner_command(words), 0).waits)
-        if spec.local or (spec.logged and target):  # RAFT.ONCE cannot carry it
+
+        # RAFT.ONCE can wrap only logged commands of the main table. Nothing would keep these others
+        # from running twice.
+        if spec.local or (spec.logged and target):
             return CommandKind(waits=spec.is_blocking, may_repeat=False)
         return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
 
@@ -252,25 +280,29 @@ class ProgramSender(Sender):
     # Attempts
 
     def send(self, call: PendingCall) -> None:
-        """See `Sender`."""
+        """Make an attempt for a call that was queued or is being retried."""
         self._attempt(call, False)  # type: ignore[arg-type]
 
     def send_later(self, call: PendingCall, seconds: float) -> None:
-        """See `Sender`."""
+        """Schedule an attempt. Once the node is stopping, a call that has failed ends instead."""
         if self.node.shutdown_flag and call.operation.tries:
             call.finish(call.operation.given_up(f"ended because node {self.node.nid} stops"))
         else:
             Sender.send_later(self, call, seconds)
 
     def _attempt(self, call: ProgramCall, blocks: bool) -> None:
+        """Send a call once, to this process's engine or to the process with the node."""
         operation = call.operation
         engine = self.node.engine
         now = self.clock.time()
         remote = engine.elsewhere()
+
         if remote is not None and remote.lines.trouble is not None:
             call.failed(remote.lines.no_node(), has_no_node=True)
         elif operation.kind.is_write and now > self.cluster_clock.sampled_at + SAMPLE_SECONDS:
-            if blocks and remote is not None:  # this thread would not read the sample
+            # The envelope's deadline needs a recent sample of the cluster's clock. A thread that is
+            # about to block would not read the answer to that, so the timer thread asks instead.
+            if blocks and remote is not None:
                 self.send_later(call, 0.0)
             else:
                 self._sample_clock(call)
@@ -287,6 +319,7 @@ class ProgramSender(Sender):
             remote.lines.send(call, message, blocks)
 
     def _sample_clock(self, call: ProgramCall) -> None:
+        """Ask for the cluster's time, and go on with the call when the answer arrives."""
         sent = self.clock.time()
         sampling = self.node.engine.submit(["RAFT.CLOCK"])
         call.depend_on(sampling)
@@ -313,6 +346,7 @@ class ProgramSender(Sender):
         attempt.add_done_callback(partial(self._answered, call))
 
     def _answered(self, call: ProgramCall, attempt: Future) -> None:
+        """Finish or retry a call whose attempt has run in this process."""
         kind = call.operation.kind
         value = attempt.value
         if kind.is_write:

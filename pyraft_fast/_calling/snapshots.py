@@ -1,4 +1,13 @@
-"""A read-only copy of a machine in the caller's own process, made from a backup."""
+"""A read-only copy of a machine in the caller's own process, made from a backup.
+
+A report or a script can then read all of a machine's data without keeping a node busy:
+
+    with open_snapshot("backup.snap", Orders) as orders: ...
+
+No node is started. We load the machine's *stores*, the key-value maps that hold its fields, from
+the file. The *catalog*, a store of its own, says which version of each machine wrote them. If the
+caller's class is newer, we migrate the copy in memory. The file never changes.
+"""
 
 from __future__ import annotations
 
@@ -64,11 +73,15 @@ def open_snapshot(
 def _restore(
     source: str, folder: str, until: datetime | None, program: str | None, accepts_changes: bool
 ) -> str:
-    """Replay a log into a backup. That takes a process of its own, as it runs the program."""
+    """Replay the log in `source` into a snapshot in `folder`, and return that file's path.
+
+    A replay may run the user's program, so it gets a process of its own. Raises StorageError.
+    """
     flags = ["-i", "copy", "--dir", folder, *(["--program", program] if program else [])]
     flags += [] if until is None else ["--until", until.isoformat()]
     flags += ["--accept-changes"] if accepts_changes else []
     command = [interpreter(), "-m", "pyraft_fast", "restore", *flags, "--", source]
+
     with ProgressLine(sys.stderr) as progress:
         progress.show(f"replaying {source}")
         done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -87,9 +100,11 @@ def spooled(pieces: Iterable[bytes]) -> Iterator[str]:
 
 
 def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
-    """The catalog and some stores of machines from a snapshot. Raises StorageError."""
+    """Load the catalog, and each store whose name `is_wanted`. Raises StorageError."""
     meta, main = read_meta(path), Store()
     main.begin(meta.time_ms)
+
+    # In the file, a DATABASE item names the store to which the following items belong.
     store = None
     with ProgressLine(sys.stderr) as progress:
         for count, (key, code, value, deadline_ms) in enumerate(read_items(path)):
@@ -100,6 +115,7 @@ def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
                 store.load_item(key, code, value, deadline_ms)
             if count % PROGRESS_ITEMS == PROGRESS_ITEMS - 1:
                 progress.show(f"loading: {count + 1:,} items", count, meta.keys)
+
     if meta.agreement:
         main.agree(read_agreement(meta.agreement))
     return main
@@ -111,7 +127,11 @@ def read_copy(
     """Load a backup, and migrate it to these classes. Returns a context manager for `machine`."""
     kinds: list[type[Machine]] = [machine, *others]
     names = {kind.machine_name for kind in kinds}
+
+    # A store's name is that of its machine, perhaps `@` and a version, and perhaps `.` and a field.
     store = read_stores(path, lambda title: title.partition(".")[0].partition("@")[0] in names)
+
+    # `Machines` expects a node, but here it needs only these parts of one.
     worker = SimpleNamespace(handler={})
     machines = Machines(SimpleNamespace(store=store, random=random.Random(), worker=worker))
     machines.add(*kinds)
@@ -137,7 +157,10 @@ def read_copy(
 
 
 def _seal(machine: Machine) -> None:
-    """Refuse all writes, since one that changes an item in place would seem to work."""
+    """Make a machine's writes raise, and its blocking reads return at once.
+
+    Otherwise a write that changes an item in place would seem to work.
+    """
 
     def refuse(name: str, *_: Any, **__: Any) -> NoReturn:
         raise CommandError(f"a snapshot is read-only: call {name} on the cluster")
@@ -157,6 +180,7 @@ def _seal(machine: Machine) -> None:
 
 @contextmanager
 def _reading(machine: M) -> Iterator[M]:
+    """Keep a read transaction open, so that the block can use the machine's fields directly."""
     transaction = machine._work
     transaction.is_snapshot = True
     transaction.begin(f"a snapshot of {machine.machine_name}", False, False)

@@ -1,4 +1,8 @@
-"""Timers for code that has no event loop of its own."""
+"""A timer thread for the retries and timeouts of a program's calls.
+
+The caller may be a plain thread, which has no event loop. The node's loop would not do either: a
+slow handler holds it up, and the call must time out all the same.
+"""
 
 from __future__ import annotations
 
@@ -28,21 +32,18 @@ class LoopClock(Protocol):
 
 
 class Timers:
-    """A `LoopClock` that any thread may use. Its own thread runs only while there are timers.
-
-    The node's loop would not do, because a slow handler holds it up.
-    """
+    """A `LoopClock` that any thread may use. Its own thread runs only while there are timers."""
 
     time = staticmethod(time.monotonic)
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
         self._heap: list[tuple[float, int, Callable[[], object]]] = []
-        self._serials = count()
+        self._serials = count()  # breaks ties in the heap, since functions cannot be compared
         self._is_running = False
 
     def call_later(self, delay: float, function: Callable[[], object], /) -> None:
-        """See `LoopClock`."""
+        """Call a function in the timer thread after `delay` seconds. It cannot be cancelled."""
         timer = self.time() + delay, next(self._serials), function
         with self._changed:
             heapq.heappush(self._heap, timer)

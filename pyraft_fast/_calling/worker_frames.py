@@ -1,18 +1,24 @@
-"""The messages about calls between a worker and the node of its server.
+"""The wire format of the calls that a web server's worker sends to the process with the node.
 
-A frame is a length and a list of messages, each a list of plain data. From the worker:
+A frame is an 8-byte length and a msgpack list of messages, so many calls can share one write. Each
+message is a list. It starts with its type, and the NUMBER that the worker has given to the attempt.
 
-    CALL NUMBER PREFIX WORDS LEVEL        a call to a machine, behind the words of RAFT.ONCE or none
-    REQUEST NUMBER PREFIX PACKED TARGET   any command; see `objects` for its words
-    INTEREST NUMBER PAUSED ABANDONED      the caller has stopped waiting, or is back
+From the worker:
+
+    CALL NUMBER ENVELOPE WORDS LEVEL        a call to a machine, with its read level or None
+    REQUEST NUMBER ENVELOPE PACKED TARGET   any other command, for the handler table TARGET
+    INTEREST NUMBER PAUSED ABANDONED        a blocking command's caller has left, or is back
+
+ENVELOPE is empty unless the command is a write. PACKED is encoded by `protocol._objects`, which
+keeps Python's types. INTEREST keeps a BLPOP from taking an element that nobody would receive.
 
 From the node, in any order:
 
-    PLAIN NUMBER DATA                     the answer of a machine
-    OBJECTS NUMBER PACKED                 any other answer
-    RESP NUMBER BYTES                     one that `objects` cannot encode, as a client would get it
-    ERROR NUMBER LINE                     see `answers.error_line`
-    LEAVING NUMBER LINE                   an error because the node stops; the next may do better
+    PLAIN NUMBER DATA        the answer of a machine
+    OBJECTS NUMBER PACKED    any other answer
+    RESP NUMBER BYTES        an answer that cannot be packed, as a Redis client would get it
+    ERROR NUMBER LINE        an error, encoded by `answers.error_line`
+    LEAVING NUMBER LINE      an error because the node stops here; retry once it has moved
 """
 
 from __future__ import annotations
@@ -31,12 +37,12 @@ from pyraft_fast.protocol._tracing import checked_trace
 CALL, REQUEST, INTEREST, PLAIN, OBJECTS, RESP, ERROR, LEAVING = range(8)
 LENGTH: Final = struct.Struct("!Q")
 HEAD: Final = struct.Struct("!QBI")  # the length, and the head of a msgpack array
-ARRAY: Final = 0xDD
+ARRAY: Final = 0xDD  # msgpack's tag for an array with a 32-bit length
 ANSWER_HEAD: Final = bytes([0x93, PLAIN])  # a msgpack array of three, and its first element
 
 
 def write_call(call: Words) -> list[Any]:
-    """The WORDS of a call to a machine."""
+    """Return the WORDS of a CALL. Its OpenTelemetry context, if any, is attached to the name."""
     words = list(call)
     traceparent = trace_of(call)
     if traceparent is not None:
@@ -53,7 +59,10 @@ def read_call(words: list[Any]) -> MachineCall:
 
 
 def unpack_requests(frame: bytearray) -> Any:
-    """A worker's messages. Arguments lie inside three lists: the frame, a message and its WORDS."""
+    """Decode a worker's frame, but leave lists and records among a call's arguments packed.
+
+    The log takes their bytes as they are. They lie at depth 3: frame, message, WORDS.
+    """
     return unpack_words(bytes(frame), 3)
 
 

@@ -1,15 +1,17 @@
-"""A worker's connections to the serving loop of its server's node.
+"""A worker's connections to the process that runs the node, over a Unix socket.
 
-The caller itself writes to a socket and reads from it, so no thread stands in between:
+Passing each call and answer through an I/O thread would cost two thread switches. So wherever
+possible, the caller writes to a socket itself, and reads the answer from it:
 
-| the caller | its line | who reads it |
-| --- | --- | --- |
-| a coroutine | one for each event loop | that loop |
-| a thread that waits for the answer at once | one from a pool | that thread |
-| anything else, and blocking commands of threads | a shared one | the relay's loop |
+    caller                                     connection                reader
+    a coroutine                                one for each event loop   that loop
+    a thread that waits for its answer now     one from a pool           that thread
+    any other, or a thread's blocking command  a shared one              the relay loop
 
-Any thread may read any line. So a call is also answered if its loop has ended or is blocked: by a
-thread that waits for it, or else by the next `sweep`.
+The *relay loop* is the event loop that `_server.relay` runs in a background thread of each worker.
+
+Any thread may read any connection. So a call is answered even if its event loop has ended or is
+blocked: by a thread that waits for it, or else by a periodic sweep in the relay loop.
 """
 
 from __future__ import annotations
@@ -47,15 +49,19 @@ from pyraft_fast.protocol import _objects as objects
 from pyraft_fast.protocol._plain import pack_plain
 
 READ_BYTES: Final = 64 * 1024
-POOLED_MAX: Final = 64  # lines of threads; a server with more greenlets than that shares one
-POLL_SECONDS: Final = 0.05  # another thread may have read the answer in the meantime
+# With this many connections, the pool stops growing, and further threads use the shared one.
+POOLED_MAX: Final = 64
+# How often a waiting thread checks whether another one has read its answer.
+POLL_SECONDS: Final = 0.05
 SWEEP_SECONDS: Final = 0.2
 
 
 class WorkerLine:
     """One connection, whose socket does not block. Safe for any thread, and for signal handlers.
 
-    `loop` reads it. Without one, it belongs to a single call at a time, and then goes to `pool`.
+    If it has a `loop`, that reads it. Otherwise it serves one call at a time, and returns to `pool`
+    after each. Nobody waits for its locks, because a signal handler may have interrupted the
+    holder.
     """
 
     def __init__(
@@ -67,18 +73,19 @@ class WorkerLine:
         self.loop = loop
         self.fd = connection.fileno()
         self.is_open = True
-        self.is_shared = False
+        self.is_shared = False  # the relay loop reads it
         self.was_read = True  # since the last sweep
         self.calls: dict[int, PendingCall] = {}
         self._socket = connection
-        # Only when the line is gone can no thread and no loop be using the descriptor. In a cycle,
-        # `__del__` could come after the socket's own finalizer, which warns.
+        # Other threads may use the descriptor even after `close`, so it stays open until this
+        # object is collected. `__del__` would not do: in a reference cycle, the socket's own
+        # finalizer could run first, and warn.
         finalize(self, connection.close).atexit = False
         self._pool = pool
         self._reader = FrameReader()
         self._numbers = count()
         self._messages: deque[bytes] = deque()
-        self._unsent = memoryview(b"")  # of a frame that the socket has not taken in full
+        self._unsent = memoryview(b"")  # the rest of a partly written frame
         self._is_flush_due = False
         self._writing = threading.Lock()
         self._reading = threading.Lock()
@@ -94,10 +101,10 @@ class WorkerLine:
     # Sending
 
     def send(self, call: PendingCall, message: list[Any], may_gather: bool) -> None:
-        """Send an attempt, whose number `message` lacks.
+        """Number an attempt, put that number into `message`, and send it.
 
-        With `may_gather`, this is the thread of `loop`. The calls of one turn then leave in groups,
-        unless there is no other one in flight.
+        Only the thread of `loop` may set `may_gather`. If other calls are in flight, the message
+        may then wait until the loop's next iteration, to share a frame with later ones.
         """
         message[1] = call.number = next(self._numbers)
         try:
@@ -105,12 +112,16 @@ class WorkerLine:
         except (TypeError, ValueError, RecursionError) as error:
             call.finish(CommandError(f"{call.operation.name} cannot be sent: {error}"))
             return
+
         may_wait = may_gather and bool(self.calls)
         call.carrier = self
         self.calls[call.number] = call
         self._messages.append(packed)
         if call.is_paused or call.is_abandoned:
             self.interest_changed(call)
+
+        # Another thread may have closed the connection before we added the call. Closing it again
+        # fails this call too.
         if not self.is_open:
             self.close()
         elif not may_wait or self.loop is None or len(self._messages) >= GATHERED_MAX:
@@ -120,7 +131,7 @@ class WorkerLine:
             self.loop.call_soon(self.flush)
 
     def interest_changed(self, call: PendingCall) -> None:
-        """See `Carrier`."""
+        """Tell the node whether a blocking command's caller still waits for its answer."""
         self._messages.append(
             pack_plain([INTEREST, call.number, call.is_paused, call.is_abandoned])
         )
@@ -136,7 +147,8 @@ class WorkerLine:
                 if self.loop is not None:
                     self._in_loop(self.loop.add_writer, self.fd, self._on_writable)
                 return
-            except OSError:  # the reader finds that too, after the answers that did arrive
+            except OSError:
+                # Leave the closing to the reader, which first takes the answers that did arrive.
                 self._unsent = memoryview(b"")
             finally:
                 self._writing.release()
@@ -165,14 +177,17 @@ class WorkerLine:
         try:
             self.was_read = True
             messages = self._read()
-        except BaseException:  # a signal handler may have raised with bytes in our hands
+        except BaseException:
+            # If a signal handler has raised after `recv`, part of the stream is lost.
             self.close()
             raise
         finally:
             self._reading.release()
+
         if messages is None:
             self.close()
             return
+
         for kind, number, data in messages:
             call = self.calls.pop(number, None)
             if call is None:
@@ -201,9 +216,13 @@ class WorkerLine:
                 return messages
 
     def wait_for(self, call: PendingCall, timeout: float | None) -> float | None:
-        """See `Carrier`."""
+        """Do the connection's I/O in this thread until the attempt ends, and return the time left.
+
+        The shared connection is left to the relay loop.
+        """
         if self.is_shared:
             return timeout
+
         until = inf if timeout is None else time.monotonic() + timeout
         poller = select.poll()  # gevent's, if it has patched this module
         try:
@@ -236,7 +255,7 @@ class WorkerLine:
 
 
 def _answer(call: PendingCall, kind: int, data: Any) -> None:
-    """Give a call anything but the answer of a machine."""
+    """Decode an ERROR, LEAVING, OBJECTS or RESP message, and pass it to its call."""
     if kind in (ERROR, LEAVING):
         module = call.operation.kind.module
         error = failure_of(ReplyError(data), OURS, module, is_own_program=True)
@@ -250,16 +269,16 @@ def _answer(call: PendingCall, kind: int, data: Any) -> None:
 
 
 class WorkerLines:
-    """All lines of a worker. Create it in the relay's loop; after that, any thread may use it."""
+    """All connections of a worker. Create it in the relay loop; then any thread may use it."""
 
     def __init__(self, connect: Callable[[], socket.socket]) -> None:
         self.trouble: str | None = "it is starting"  # why the node takes no calls, if so
-        self.has_missed_node = False  # a call has found none
+        self.has_missed_node = False  # a call has failed because the node was not ready
         self._connect = connect
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
-        # A line belongs to its loop, its calls or the pool. If we held it too, a loop that the
-        # program drops without closing it could never be freed. The keys are ids.
+        # A connection is kept alive by its loop, its calls or the pool. If we held it too, a loop
+        # that the program drops without closing it could never be freed. The keys are `id()`s.
         self._lines: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
         self._by_loop: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
         self._pool: list[WorkerLine] = []
@@ -280,7 +299,7 @@ class WorkerLines:
             call.failed(self.no_node(error.strerror), has_no_node=True)
 
     def no_node(self, why: str | None = None) -> TryAgain:
-        """The error for a call that has found no node."""
+        """Record that a call has found the node not ready, and return the error for it."""
         self.has_missed_node = True
         return TryAgain(f"this server's node is not ready ({self.trouble or why})")
 
@@ -288,6 +307,7 @@ class WorkerLines:
         return bool(self._pool) or len(self._lines) < POOLED_MAX
 
     def _pooled(self) -> WorkerLine:
+        """Take an open connection from the pool, or make a new one. Raises OSError."""
         with contextlib.suppress(IndexError):
             while True:
                 line = self._pool.pop()
@@ -306,12 +326,12 @@ class WorkerLines:
         return line
 
     def _all(self) -> list[WorkerLine]:
-        """A copy, since other threads add lines."""
+        """List the connections, in a way that is safe while other threads add some."""
         lines = [reference() for reference in self._lines.valuerefs()]
         return [line for line in lines if line is not None]
 
     def _sweep(self) -> None:
-        """Read the lines that nobody else does, and drop those that are of no use."""
+        """Serve the connections that nobody has read lately, and drop those of closed loops."""
         self._loop.call_later(SWEEP_SECONDS, self._sweep)
         for line in self._all():
             if line.calls and not line.was_read:
@@ -324,11 +344,11 @@ class WorkerLines:
                 del self._lines[id(line)]
 
     def descriptors(self) -> list[int]:
-        """Those that a forked child must release."""
+        """Return the sockets' descriptors, which a forked child must release."""
         return [line.fd for line in self._all()]
 
     def read_all(self) -> None:
-        """Do what the lines' own readers would."""
+        """Flush and read every connection once, in case its usual reader is blocked."""
         for line in self._all():
             line.flush()
             line.receive()
