@@ -41,7 +41,7 @@ class _WithBlock:
     signals: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
     starting: Future | None = None  # the start, which runs in another thread
     coroutine: asyncio.Task[object] | None = None
-    is_lifespan: bool = False  # the block is a web server's, and does not use the node itself
+    is_lifespan: bool = False  # the block is the one in `lifespan`
     is_waiting: bool = False  # the block is in `wait_stopped`
     is_signalled: bool = False  # a signal has asked the block to exit
 
@@ -89,6 +89,8 @@ class NodeContextManager(Lifecycle):
 
         self._with_block.signals.enter_context(polling(loop))
         self._with_block.signals.enter_context(on_signals(end, ENDING))
+
+        # This inspects the caller's stack, which the new thread cannot see.
         self._note_request()
         starting = self._with_block.starting = in_thread(
             self._start_and_wait, f"pyraft-start-{self.nid}"
@@ -101,23 +103,29 @@ class NodeContextManager(Lifecycle):
         return self
 
     async def _wait_for_start(self, starting: Future) -> None:
+        """Wait until the start is done, or the program's own handler has got SIGTERM or Ctrl-C."""
         loop = asyncio.get_running_loop()
         is_over = asyncio.Event()
         starting.add_done_callback(lambda _: soon(loop, is_over.set))
         with after_own_handlers(lambda: soon(loop, is_over.set)):
             await is_over.wait()
+
         if starting.done():
             await starting
         elif not self._with_block.is_lifespan:  # a server goes on to its ordinary shutdown
             raise StartError(f"node {self.nid} stopped before it was ready: it was told to stop")
 
     def _start_and_wait(self) -> None:
+        """Do the blocking part of `__aenter__`, in a thread of its own."""
         self.start()
         if self._with_block.is_lifespan:
-            self._this_run.is_in_use = False  # until the server has been told that it may serve
+            self._this_run.is_in_use = False  # `lifespan` sets it once the start has succeeded
+
+        # uvicorn gives up a reload if a new worker takes 5 s to start. So such a worker does not
+        # wait for the node here, and its calls wait instead.
         sharing = self._this_run.sharing
         if self._with_block.is_lifespan and sharing is not None and sharing.joins_running_server():
-            return  # uvicorn gives up a reload if a new worker takes 5 s, so only its calls wait
+            return
         self.wait_ready()
 
     async def __aexit__(
@@ -134,24 +142,28 @@ class NodeContextManager(Lifecycle):
                     raise
             finally:
                 self._supervisor.loop = self._with_block.coroutine = None
+
+        # If we have cancelled the block because of a signal, exit without a traceback.
         if self._with_block.is_signalled and is_cancelled:
             raise SystemExit(self._exit.status) from None
 
     def _finish(self) -> None:
         """Stop the node, which may still be starting."""
         while self._with_block.starting is not None and not self._with_block.starting.done():
-            # Before that, start() would overlook a shutdown().
+            # `start` clears the shutdown flag, so a request that comes too early would be lost.
+            # Wait for a sign that it is past that point.
             is_sharing = self._this_run.sharing is not None and not self._stopped.is_set()
             if self.engine.running or is_sharing:
                 self.shutdown()
             with contextlib.suppress(Exception):
                 self._with_block.starting.get(POLL_SECONDS)
+
         if self.engine.running or not self._stopped.is_set():
             self.shutdown()
         self.join()
 
     def _interrupt_with_block(self) -> None:
-        """React to a signal that the program does not handle itself."""
+        """End the block after a signal: let `wait_stopped` return, or else cancel the task."""
         if self._with_block.is_waiting:
             self.shutdown()
         elif self._with_block.coroutine is not None:
@@ -171,7 +183,8 @@ class NodeContextManager(Lifecycle):
         try:
             async with self:
                 run = self._this_run
-                run.ends_on_sigterm = program_handles_sigterm()  # a test client does not
+                # A real server handles SIGTERM. Under a test client, it would kill the tests.
+                run.ends_on_sigterm = program_handles_sigterm()
                 run.is_in_use = True
                 if self.shutdown_flag:  # it has stopped since it was ready
                     self._end_web_server()

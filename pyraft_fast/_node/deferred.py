@@ -1,4 +1,9 @@
-"""A node whose flags are not known yet, so that tools and tests can import its application."""
+"""A node whose flags are not known yet, so that tools and tests can import its application.
+
+A web application usually makes its node at import, from flags in the environment. A test run or a
+management command imports the same module without those flags. It gets this node, with a
+placeholder for its id and address, and the missing flags are an error only if it is started.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +26,9 @@ class DeferredNode(RaftNode):
         self._build = build
 
     def start(self) -> None:
-        """See `Lifecycle.start`. Raises ConfigError if the flags are still missing."""
+        """Read the settings, and start serving. Raises ConfigError if flags are still missing."""
         if self.shutdown_flag:
-            self._stopped.wait()
+            self._stopped.wait()  # the previous shutdown is still in progress
         if self._stopped.is_set():
             model = self._build()
             for name in ("settings", "args", "nid", "addr", "ip", "port", "ensemble"):

@@ -1,6 +1,14 @@
 """The lifecycle of a node: starting, stopping, exit status and logging.
 
-`context_manager` builds the `with` blocks on top of `start` and `shutdown`.
+    start    ─► _start_run ─► _serve           status page, engine, workers, services, leader tasks
+    shutdown ─► _shut_down ─► _stop_serving    the same, in reverse order
+
+A *run* lasts from `start` until the shutdown is complete. An ordinary node serves for the whole
+run. A shared node serves only while this process owns it, so `SharedNode` gets callbacks with which
+to start and stop serving in the middle of a run.
+
+The workers in `worker_map` are pyraft's, and no processes: each is a handler table with a port at
+some offset from the node's. The engine serves the one at offset 0.
 """
 
 from __future__ import annotations
@@ -48,11 +56,15 @@ HTTP_BACKLOG: Final = 64
 READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
 # Delay before the first "not ready" warning, and later ones.
 READY_WARN_SECONDS: Final = (5.0, 30.0)
+# A subclass written for pyraft may override these methods. We never call them, so `start` warns.
 PYRAFT_INTERNALS: Final = ("set_leader", "do_leader", "do_follower", "do_candidate", "append_entry")
 
 
 class _OpenProperty(Generic[T]):
-    """A property that gives way to an attribute, for names that programs may already use."""
+    """A property that a program can overwrite, since it may use that name for its own attribute.
+
+    It has no `__set__`, so Python prefers a value in the instance's dict.
+    """
 
     def __init__(self, get: Callable[[Any], T]) -> None:
         self._get = get
@@ -64,18 +76,19 @@ class _OpenProperty(Generic[T]):
 
 @dataclasses.dataclass(slots=True)
 class _Run:
-    """The state of one run of a node. It is one object because nodes need few attributes."""
+    """The state of one run. It is kept in one object so that the node has few attributes."""
 
-    modules: list[str]  # those of the program that have made and started the node
+    modules: list[str]  # the program's modules that have made and started the node
     is_requested: bool = False  # the program has asked for a start
     sharing: SharedNode | None = None
-    has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed
+    # This is set when the start is over, even if it has failed.
+    has_started: threading.Event = dataclasses.field(default_factory=threading.Event)
     with_program: threading.Thread | None = None  # stops the node when the program exits
     services: Services = dataclasses.field(default_factory=Services)
-    ending: threading.Thread | None = None
-    is_for_all: bool = False  # the other processes of this server must not take the node over
-    is_in_use: bool = False  # before that, a server learns of a failure from an exception
-    ends_on_sigterm: bool = False  # this process is known to be a web server's
+    ending: threading.Thread | None = None  # runs `_shut_down`
+    is_for_all: bool = False  # no other worker may take the node over
+    is_in_use: bool = False  # the start has returned, so no exception can report a failure
+    ends_on_sigterm: bool = False  # a web server in this process shuts down cleanly on SIGTERM
 
 
 class Lifecycle(DataView):
@@ -92,7 +105,7 @@ class Lifecycle(DataView):
     settings: Settings
     _loaded = ""  # the file that `load` has read
     _feed: Feed  # publishes changes to machines
-    _sender: ProgramSender  # of calls that may need several attempts
+    _sender: ProgramSender  # sends the calls that may need several attempts
     _supervisor: TaskSupervisor  # runs the leader tasks
 
     def __init__(self) -> None:
@@ -186,6 +199,7 @@ class Lifecycle(DataView):
             self._stopped.wait()  # the previous shutdown is still in progress
         if self.engine.running or self.engine.remote is not None:
             return
+
         check_host()
         log_level.yield_to_program()
         if is_under_dev():
@@ -197,6 +211,8 @@ class Lifecycle(DataView):
                 f"nothing calls {', '.join(unused)} of pyraft here, since Raft runs in another "
                 "process; use callbacks such as on_leader"
             )
+
+        # A dedicated process postpones the real start until it has imported the whole program.
         self._note_request()
         if importing.postpone_start is not None and self.engine.uses_folder:
             importing.postpone_start(self, self._start_run)
@@ -204,7 +220,10 @@ class Lifecycle(DataView):
             self._start_run()
 
     def _note_request(self) -> None:
-        """Call this in the thread in which the program asks for a start."""
+        """Record that a start was requested, and which modules a dedicated process must import.
+
+        They are found on the stack, so call this in the thread in which the program asks.
+        """
         run = self._this_run
         run.is_requested = True
         # The outermost import comes first, since it may prepare the others, as wsgi.py does.
@@ -214,24 +233,29 @@ class Lifecycle(DataView):
         run.modules = [*dict.fromkeys(modules)]
 
     def _is_left_to_server(self) -> bool:
-        """Whether this is a web server's node in a program that will not start it.
+        """Whether this is a shared node that this program will not start, so retries are useless.
 
-        A management command is one. Another thread may just be ahead of the main one, though.
+        That happens in a management command that imports a web application. We assume it only in
+        the main thread, since another thread may call just before the main one starts the node.
         """
         if self._this_run.is_requested or self.engine.has_run or not self.is_shared:
             return False
         return threading.current_thread() is threading.main_thread()
 
     def _start_run(self, assignment: Assignment | None = None) -> None:
-        """The real start. `assignment` is given in a dedicated process."""
+        """Begin a run: serve here, or connect to the process that runs the shared node.
+
+        Only a dedicated process passes an `assignment`, which holds the lock of the node's folder.
+        """
         is_shared = self.is_shared or self.settings.dedicated or assignment is not None
         run = self._this_run = _Run(self._this_run.modules, is_requested=True)
         if is_shared and self.engine.uses_folder:
-            from pyraft_fast._server.relay.shared_node import SharedNode  # optional
+            from pyraft_fast._server.relay.shared_node import SharedNode  # loaded on demand
 
             run.sharing = SharedNode(
                 self, self._sender, self._serve, self._hand_over, run.has_started, assignment
             )
+
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()
@@ -245,25 +269,31 @@ class Lifecycle(DataView):
             raise
         finally:
             run.has_started.set()
+
         if not self.shutdown_flag:
             run.is_in_use = True
             run.with_program = stop_with_program(self.nid, self._stopped, self.shutdown)
 
     def _serve(self) -> None:
         """Run the node in this process."""
+        # The program may have filled the store before the first start. Deal with those data now,
+        # because the engine rebuilds the store from the node's files.
         if self.engine.uses_folder and not self.store.version:
             keep_first_data(self, self._loaded)
         self.store.clear()
+
         try:
             self._start_web()
             self.engine.start()
         except BaseException:
             self._stop_web()
             raise
+
         if self.shutdown_flag:  # shutdown() came before there was anything to stop
             self.engine.stop()
             self._stop_web()
             return
+
         try:
             for offset, worker in self.worker_map.items():
                 if offset:
@@ -271,6 +301,7 @@ class Lifecycle(DataView):
         except OSError as error:
             self.shutdown()
             raise StartError(f"worker at offset {offset} cannot listen: {error}") from None
+
         try:
             self._this_run.services.start(self, self.settings.services)
         except Exception:
@@ -294,6 +325,7 @@ class Lifecycle(DataView):
             self._stop_web()
 
     def _hand_over(self, withdraw: Callable[[], None]) -> None:
+        """Stop serving without ending the run, because another worker takes the node."""
         self._stop_serving(withdraw)
         self._this_run.services = Services()  # the node may come back
 
@@ -351,6 +383,7 @@ class Lifecycle(DataView):
         info = self.engine.cluster_info()
         if info.get("leader_nid"):
             return ""
+
         awaited = self.settings.others
         if members := info.get("members"):
             awaited = [
@@ -367,7 +400,9 @@ class Lifecycle(DataView):
             if self.shutdown_flag:
                 return
             self.shutdown_event.set()
-        # The serving thread gets here after a failure, or for the SHUTDOWN command.
+
+        # The serving thread gets here after a failure, or for the SHUTDOWN command. Both end a
+        # shared node for all workers. A call from any other thread concerns only this process.
         self._this_run.is_for_all = self.engine.in_loop()
         self.engine.shutdown_asked()
         self._this_run.ending = start_thread(self._shut_down, f"pyraft-shutdown-{self.nid}", None)
@@ -377,10 +412,11 @@ class Lifecycle(DataView):
         sharing = run.sharing
         log = self.log_debug if sharing is not None and sharing.is_relay_client else self.log_info
         log("stopping")
+
         try:
             if sharing is not None:
                 if not run.has_started.is_set():
-                    self.engine.stop()  # it may have a long way to go
+                    self.engine.stop()  # Do not wait until it has loaded all its data.
                     run.has_started.wait()
                 sharing.stop_takeover()
             self._stop_serving(sharing.withdraw if sharing is not None else lambda: None)

@@ -1,4 +1,7 @@
-"""Tells the author of a program that takes a node's flags, and ends without starting a node."""
+"""Prints a reminder if a program makes a node from its flags, and ends without starting it.
+
+A script that lacks its final `node.run()` would otherwise exit at once, with no hint of the cause.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,8 @@ def cancel_reminder() -> None:
 
 
 def _remind() -> None:
-    if not hasattr(sys, "last_value"):  # or else a traceback has said why the program ended
+    # Python sets `last_value` after an uncaught exception, whose traceback explains the exit.
+    if not hasattr(sys, "last_value"):
         print_error(
             "pyraft-fast: the program ended without starting its node; to serve clients, end it "
             "with: raise SystemExit(node.run())"
