@@ -1,7 +1,62 @@
 """Lets the processes of one web server share one node.
 
-The process that locks the node's folder is the *owner*, and runs the node. The others are its
-*clients*. They learn the node's state through a Unix socket in that folder, and one of them takes
-over when the owner ends. `shared_node` has the state. Commands do not pass through here: they go to
-a second socket, which the serving loop reads (`_calling.worker_lines`).
+The problem
+-----------
+gunicorn or uvicorn runs a user's program in several processes, the *workers*. Each of them calls
+`node.start()`, but only one can have the node's folder and ports. Any worker may die. And a
+*reload* replaces all workers with ones that may run a new *release* of the program.
+
+The process that locks the folder is the *owner*, and runs the node. The others are its *clients*.
+They reach it through two Unix sockets in that folder:
+
+    client ── control socket ──► the owner's relay loop     status and changes (`channel`)
+           ── calls socket ────► the owner's serving loop   commands (`_calling.worker_lines`)
+
+When the owner ends, the clients race for the lock, and the winner starts the node from its files.
+That is a *takeover*. When a client has newer code, the owner stops its node and leaves the lock to
+that one: a *handover*. The rest of the Raft cluster sees either as a restart of this node.
+
+With `dedicated=True`, the worker that wins the lock passes it to a *dedicated process*, which
+imports the program and runs the node, but serves no web requests. After a reload that has changed
+the release, that process starts a *successor*, which replaces it.
+
+`node.until` and `node.changes` run Python functions on the *machines*, the user's replicated
+classes. A function cannot be sent to the owner, so a client that uses them keeps a *mirror*: its
+own copy of the machines' state.
+
+Invariants
+----------
+- Only the holder of the lock runs the node, and creates or deletes the sockets.
+- Only processes of the same server, user and container share a node.
+- A worker's calls never run on an owner that is known to have an older release.
+- If the node fails, or gets the SHUTDOWN command, it ends for all workers. Nobody takes over.
+
+Threads
+-------
+Each process has a *relay loop*, an event loop in its own thread, for the control socket and the
+mirror. Takeovers and handovers block, so a worker does them in a *standby thread*. The node's
+*engine* (`_server.process.engine`) runs the serving loop, in the owner alone.
+
+The modules
+-----------
+    shared_node      the entry point: takes a process through the roles of client and owner
+    rendezvous       creates the sockets, and connects to them
+    family           finds out which server a process belongs to
+    pinned_folder    keeps the node in the same folder across reloads
+    code_stamp       detects a new release
+    channel          the messages on the control socket
+
+    owner            in the owner: serves the control socket
+    journal          in the owner: feeds the mirrors
+    remote           in a client: stands in for the engine
+    links            in a client: its end of the control socket
+    mirror           in a client: the copy of the machines
+
+    dedicated        launches a dedicated process
+    program          tells it what to import
+    dedicated_main   its main function
+    greeter          answers the workers during its import
+    succession       decides when a successor replaces it
+    own_release      a worker's part in that decision
+    farewell         prepares it for being killed after its last worker has left
 """

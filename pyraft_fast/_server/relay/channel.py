@@ -1,26 +1,31 @@
-"""The connection between the owner and a client: lists of plain data, each after its length.
+"""The messages on the control socket, and the base class for both of its ends.
+
+After the greeting (see `rendezvous`), each message is a length and a packed list, which begins with
+the message's name.
 
 From a client:
 
-    hello FILES TIME [REQUEST]        its `CodeStamp`; the node moves if that is newer code.
-                                      With `dedicated`, also its `Request` for a new process
-    waiting                           it was not admitted, and needs the node now
-    superseded                        it has an older release than the node; see `succession`
-    catch_up ID                       answer once the node has every acknowledged write
-    sync ID                           the same for the client's copy of the machines
-    goodbye                           it stops; a dedicated node hangs up, or stops with its server
-    resign                            stop the node, and never take it over again
+    hello FILES TIME [REQUEST]      its `CodeStamp`, from which the owner learns of newer code.
+                                    With `dedicated`, also a `Request` for starting a successor
+    waiting                         it was not admitted, and needs the node now
+    superseded                      it has an older release than the node; see `succession`
+    catch_up ID                     answer once the node has every acknowledged write
+    sync ID                         answer once the client's mirror has them too
+    goodbye                         it is stopping, and waits for a dedicated owner to hang up
+    resign                          stop the node, and never take it over again
 
 From the owner:
 
-    admission IS_ADMITTED             answers a REQUEST; if false, wait for the next owner
-    answer ID ERROR                   the request is done, unless there is an error line
-    status INFO                       the node's role and members. Only an owner that includes
-                                      `is_superseded` knows `waiting` and `superseded`
-    begin, items, history, loaded     a new copy of the machines; see `journal`
-    updates CLOCK UPDATES             changes to that copy
-    leaving OUTDATED                  the node is about to stop; OUTDATED: let others take over
-    ended STATUS REASON               the node has failed or was shut down, and stays down
+    admission IS_ADMITTED           answers a hello with a REQUEST: whether the client may use
+                                    this owner, or must wait for the next
+    answer ID ERROR                 ends a catch_up or sync; ERROR is None after a success
+    status INFO                     the node's role and members. Only an owner that includes
+                                    `is_superseded` understands `waiting` and `superseded`
+    begin, items, history, loaded   a new copy of the machines; see `journal`
+    updates VERSION TIME UPDATES    changes to that copy
+    leaving OUTDATED                the node is about to stop here. If OUTDATED, the client should
+                                    leave the lock to a process with newer code
+    ended STATUS REASON             the node has failed or was shut down, and stays down
 """
 
 from __future__ import annotations
@@ -53,7 +58,7 @@ class Channel(asyncio.Protocol):
         self.fd = -1
         self.loop = asyncio.get_running_loop()
         self._input = bytearray()
-        self._output: list[bytes] = []  # written at the end of this turn
+        self._output: list[bytes] = []  # written at the end of this loop iteration
         self.has_space = asyncio.Event()  # the other end keeps up with our output
         self.has_space.set()
 

@@ -1,4 +1,13 @@
-"""Tells whether one process runs newer code than another, as it does after a reload."""
+"""Detects that a new worker has another release of the program than the node's owner.
+
+A server starts new workers after a deployment, but also to replace one that has died. Only in the
+first case should the node move, and nothing tells us which case it is. So we compare files, by
+inode, size and modification time.
+
+A `CodeStamp` lists the modules that a process has imported. That is enough for an owner that is a
+worker, since a reload ends it anyway. A dedicated process outlives reloads, and would keep an old
+`.env` or settings file forever. So it also records the files that it reads, in `LoadedFiles`.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +41,7 @@ EXISTENCE_TESTS: Final = (
 
 
 class CodeStamp(NamedTuple):
-    """The files of a process's modules, by module name, and when it looked at them."""
+    """The version of each module's file, by module name. `taken_at` is a monotonic time."""
 
     files: dict[str, str]
     taken_at: float
@@ -59,7 +68,7 @@ def stamp_code() -> CodeStamp:
     for name, variables in module_globals():
         path = variables.get("__file__")
         if isinstance(path, str) and (version := _version_of(path)):
-            # Release folders may share their unchanged files, as hard links.
+            # Include the folder, since two releases may share unchanged files as hard links.
             files[name] = f"{version} {resolve(os.path.dirname(path))}"
     return CodeStamp(files, time.monotonic())
 
@@ -96,20 +105,25 @@ def _names_in(folder: str) -> set[str]:
 
 
 class LoadedFiles:
-    """The modules that this process runs from now on, and the files that it reads.
+    """Records the files on which this process depends, through an audit hook that stays for good.
 
-    Modules and files that the import looks for in vain count too, also with a pattern such as
-    `settings/*.py`. Files that it also writes, such as logs and caches, do not.
+    These are the modules that it runs, and the files that it reads. Missing files count too if the
+    program's import looks for them, even with a pattern such as `settings/*.py`, because the next
+    release may add them. Files that the process also writes, such as logs and caches, do not count.
+
+    Create it in the thread that will import the program, and clear `importing_thread` afterwards.
     """
 
     def __init__(self) -> None:
         self.importing_thread: int | None = threading.get_ident()
         self._began_at = time.monotonic()
-        self._versions: dict[str, str] = {}
-        self._later_versions: dict[str, str | None] = {}  # None once it has written the file
+        self._versions: dict[str, str] = {}  # by path; "" for a missing file
+
+        # The same for files that are read outside the import, with None for those written since.
+        self._later_versions: dict[str, str | None] = {}
         self._listings: dict[str, set[str]] = {}  # by folder
         self._written: set[str] = set()
-        self._links: dict[str, str] = {}  # see `note_links`
+        self._links: dict[str, str] = {}  # the targets of symbolic links
 
         def on_event(event: str, arguments: tuple[Any, ...]) -> None:
             if event == "exec":
@@ -142,6 +156,8 @@ class LoadedFiles:
             yield
 
     def _noting(self, test: Callable[..., bool]) -> Callable[..., bool]:
+        """Wrap a function such as `os.path.exists`, so that it records missing paths."""
+
         @wraps(test)
         def noting(path: object, **options: object) -> bool:
             exists = test(path, **options)
@@ -177,9 +193,9 @@ class LoadedFiles:
             self._add(path)
 
     def _on_later_open(self, file: object, flags: int) -> None:
-        """A command may load a file at its first call, and keep what it has read."""
+        """Record a file that is opened outside the import. A command may read one, and cache it."""
         path = _watchable_path(file)
-        # The node's folder may be the program's too.
+        # We know the node's own files by name, because the program's may be in the same folder.
         if not path or path in self._written or is_node_file(os.path.basename(path)):
             return
         if flags & WRITING:
@@ -198,15 +214,17 @@ class LoadedFiles:
             self._versions[path] = _version_of(path)
 
     def note_links(self) -> None:
-        """Note the links, such as `current`, that lead to the imported files from a folder above.
+        """Record the symbolic links in parent folders that lead to the imported files.
 
-        A program that resolves a path opens the file by a name in which the link does not appear.
+        Suppose `current` points to `releases/41`, and the program resolves that before it opens
+        `releases/41/settings.toml`. A deployment moves the link, but changes no file that we know.
         """
         files = {
             Path(path) for path in self._versions.copy() if not path.startswith(LIBRARY_FOLDERS)
         }
         folders = {folder for file in files for folder in file.parents}
         targets = set(map(str, files | folders))
+
         for folder in folders:
             with contextlib.suppress(OSError), os.scandir(folder) as entries:
                 for entry in islice(entries, LOADED_FILES_MAX):
@@ -214,19 +232,26 @@ class LoadedFiles:
                         self._links[entry.path] = target
 
     def changed_for(self, worker: CodeStamp) -> str:
-        """A file that has changed, if that worker has started after this process. Otherwise ""."""
+        """Return a path that a worker would find changed, or "" if there is none.
+
+        A worker that has started before this process cannot have newer files, and always gets "".
+        """
         if worker.taken_at < self._began_at:
             return ""
+
         for path, version in self._versions.copy().items():
             if path not in self._written and _version_of(path) != version:
                 return path
+
         for link, target in self._links.copy().items():
             if os.path.realpath(link) != target:
                 return link
+
         for path, later_version in self._later_versions.copy().items():
             # A file that is gone may be an upload that a task has dealt with.
             if later_version is not None and _version_of(path) not in (later_version, ""):
                 return path
+
         for folder, names in self._listings.copy().items():
             for name in _names_in(folder) - names:
                 if (path := os.path.join(folder, name)) not in self._written:

@@ -3,11 +3,13 @@
 It is a new interpreter. A fork would inherit the worker's half-finished imports, the state of its
 random generators, and the locks of its threads.
 
-The worker passes on the folder's lock and the socket for the other workers. On a third descriptor
-it sends a `Request`, and gets one `Report`. Each is a line of JSON.
+The launching process sends a `Request` over a socket pair, and gets a `Report`. Each is a line of
+JSON. There are two cases:
 
-A successor (see `succession`) gets only that descriptor. It reports when it has imported the
-program, and takes the lock once its predecessor hangs up.
+- A worker has won the folder's lock. The new process inherits that lock and the listening control
+  socket, and reports STARTED when the node runs.
+- A dedicated process starts its successor (see `succession`), and keeps the lock for now. The
+  successor reports IMPORTED, and takes the lock once its predecessor hangs up.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ SCRIPT: Final = (
 
 
 class Interpreter(NamedTuple):
-    """A worker's way to run Python."""
+    """A worker's Python command, `sys.path` and environment, for the new process to copy."""
 
     command: list[str]
     path: list[str]
@@ -57,7 +59,7 @@ class Interpreter(NamedTuple):
 
 
 class Request(NamedTuple):
-    """What the new process needs to know."""
+    """A worker's description of its program and node, from which a dedicated process starts."""
 
     program: Program
     code: CodeStamp  # the worker's
@@ -67,7 +69,7 @@ class Request(NamedTuple):
     nid: str
     server_pid: int
     worker_pid: int
-    is_takeover: bool = True
+    is_takeover: bool = True  # another process of this server has run the node before
     worker_variables: Sequence[str] = ()  # environment variables that differ from worker to worker
 
     @classmethod
@@ -107,9 +109,10 @@ def send_line(connection: socket.socket, message: Request | Report) -> None:
 
 
 class Launch:
-    """A process that is starting its node. Newer code cannot replace it until this is closed.
+    """Starts a dedicated process, and follows its start. Raises StartError.
 
-    `fds` are the lock and the socket, unless it is a successor. Raises StartError.
+    `fds` are the lock and the control socket, or empty for a successor. After its report, the
+    process waits for `close`. So it cannot be replaced before its launcher has connected to it.
     """
 
     def __init__(self, request: Request, fds: Sequence[int] = ()) -> None:
@@ -120,18 +123,25 @@ class Launch:
         except OSError as error:
             self.close()
             raise StartError(f"cannot start a process for the node: {error}") from None
+
+        # This thread sets `returncode` when the process ends, and leaves no zombie behind.
         threading.Thread(target=self._process.wait, name="pyraft-reaper", daemon=True).start()
         self._socket.settimeout(None)
         send_line(self._socket, request)
         self._socket.settimeout(POLL_SECONDS)
 
     def wait_for_report(self, is_cancelled: Callable[[], bool]) -> bool:
-        """Returns False if the wait is cancelled. Raises one of `ERRORS` after the process ends."""
+        """Return True when the process reports success, or False if the wait is cancelled.
+
+        If it fails, wait until it has ended, and raise NotImportable, ConfigError or StartError.
+        """
         line = b""
         while not line.endswith(b"\n"):
             if is_cancelled():
                 return False
-            has_ended = self._process.returncode is not None  # its children may have the socket
+
+            # The socket may stay open after the process has died, if its children have copies.
+            has_ended = self._process.returncode is not None
             try:
                 data = self._socket.recv(READ_BYTES)
             except TimeoutError:
@@ -144,6 +154,7 @@ class Launch:
                 self._wait_ended()
                 raise StartError("the node's process ended while it started")
             line += data
+
         report = Report(*json.loads(line))
         if report.outcome in ERRORS:
             self._wait_ended()
@@ -152,12 +163,16 @@ class Launch:
 
     def stop(self) -> None:
         """End the process, and wait for that."""
-        self._process.terminate()  # first, or a successor would take the hangup as its turn
+        # Signal it before hanging up, because a hangup tells a successor to start the node.
+        self._process.terminate()
         self.close()
         self._wait_ended()
 
     def _wait_ended(self) -> None:
-        """The process shares our lock, so we must not start the node again while it lives."""
+        """Wait until the process has ended, and kill it if that takes too long.
+
+        It may hold a copy of our lock, so the lock would not keep both of us from running the node.
+        """
         try:
             self._process.wait(END_SECONDS_MAX)
         except subprocess.TimeoutExpired:
@@ -165,7 +180,7 @@ class Launch:
             self._process.wait()
 
     def close(self) -> None:
-        """Leave the process to itself."""
+        """Hang up, which lets the process go on by itself."""
         with self._socket, contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)  # a forked worker may have a copy
 

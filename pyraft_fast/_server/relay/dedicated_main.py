@@ -1,9 +1,13 @@
-"""The process of a dedicated node: imports the program, and runs its node for the web server.
+"""The main function of a dedicated process, which imports the program and runs its node.
 
-During the import, `start` only takes note, so that no command meets a half-imported module. If the
-import goes on to use the node, that starts at once, as it would in a worker.
+    1. Read the worker's `Request` from the process that has launched us (see `dedicated`).
+    2. Import the program, and find the node with the requested id and folder.
+    3. Start that node, and report the outcome to the launcher.
+    4. Serve until the node stops, the web server ends, or a successor is ready (`succession`).
 
-The process ends with the server, or when a reload replaces it; see `succession`.
+Many programs call `node.start()` in the middle of a module. We postpone that until step 3, so that
+no command runs against a half-imported module. But if the import goes on to use the node, the node
+starts at once, as it would in a worker.
 """
 
 from __future__ import annotations
@@ -53,6 +57,7 @@ def main() -> NoReturn:
     launcher_fd, *fds = map(int, sys.argv[1:])
     for fd in (launcher_fd, *fds):
         os.set_inheritable(fd, False)
+
     with socket.socket(fileno=launcher_fd) as launcher:
         with launcher.makefile("rb") as lines:
             line = lines.readline()
@@ -64,6 +69,8 @@ def main() -> NoReturn:
         process = DedicatedProcess(request, launcher, fds)
         # gunicorn's master may be our parent, and would stop for the status 3 or 4.
         status = 0 if process.run() else 1
+
+    # Exit normally, but do not let the program's threads keep the process alive.
     timer = threading.Timer(EXIT_SECONDS_MAX, os._exit, [status])
     timer.daemon = True
     timer.start()
@@ -71,13 +78,17 @@ def main() -> NoReturn:
 
 
 def _set_signals() -> None:
+    """Ignore the signals that are meant for the server, and let SIGTERM end this process."""
     for number in LEFT_TO_SERVER:
-        signal.signal(number, lambda *_: None)  # children would inherit SIG_IGN
+        signal.signal(number, lambda *_: None)  # Unlike SIG_IGN, this does not survive an exec.
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 class DedicatedProcess:
-    """Takes the node from the program's import to its end."""
+    """Takes the node from the program's import to its end.
+
+    `fds` are the folder's lock and the listening control socket. A successor gets neither.
+    """
 
     def __init__(self, request: Request, launcher: socket.socket, fds: list[int]) -> None:
         self._request = request
@@ -92,7 +103,7 @@ class DedicatedProcess:
             self._greeter = Greeter(listener, request.server_pid, request.is_takeover)
         self._files = LoadedFiles()
         self._node: SharingHost | None = None  # once the program has called its `start`
-        self._has_begun = False  # it is really starting, and owns the lock
+        self._has_begun = False  # the node's real start has begun
         self._starts: dict[SharingHost, Callable[..., None]] = {}  # those that are postponed
         self._starting = threading.RLock()
         self._succession: Succession | None = None
@@ -106,6 +117,7 @@ class DedicatedProcess:
         except NotImportable as error:
             self._give_up(Outcome.NOT_IMPORTABLE, error)
             return False
+
         _set_signals()  # the program may have installed handlers that are meant for a worker
         with on_signals(node.shutdown):
             try:
@@ -115,6 +127,7 @@ class DedicatedProcess:
                 self._give_up(Outcome.CONFIG_ERROR if is_config else Outcome.START_ERROR, error)
                 return False
             self._report_and_wait(Outcome.STARTED)  # a worker hangs up once it has connected
+
             while not node.join(POLL_SECONDS):
                 succession = self._succession
                 if succession and succession.is_due.is_set() and not node.shutdown_flag:
@@ -122,6 +135,7 @@ class DedicatedProcess:
         return node.exit_status == 0
 
     def _report_and_wait(self, outcome: Outcome) -> None:
+        """Send a report, and block until the launcher hangs up."""
         send_line(self._launcher, Report(outcome))
         with contextlib.suppress(OSError):
             self._launcher.recv(1)
@@ -138,7 +152,7 @@ class DedicatedProcess:
     # Importing
 
     def _import_node(self) -> SharingHost:
-        """Raises NotImportable."""
+        """Import the program, and return the requested node. Raises NotImportable."""
         program = self._request.program
         importing.postpone_start = self._postpone
         try:
@@ -157,6 +171,7 @@ class DedicatedProcess:
             importing.imported_nodes.clear()
             self._files.importing_thread = None
         self._files.note_links()
+
         node = self._node
         if node is None:
             request = self._request
@@ -169,23 +184,29 @@ class DedicatedProcess:
         return node
 
     def _request_start(self, named: object) -> None:
-        """Call `start` as a lifespan would, unless the program has called it by now."""
+        """Call `start` for a program that leaves that to its web application's startup.
+
+        If several nodes match the request, prefer `named`, and otherwise the one made last.
+        """
         nodes = [node for node in importing.imported_nodes if self._is_wanted(node)]
         if self._node is None and nodes:
             position = nodes.index(named) if named in nodes else -1
             nodes[position].start()
 
     def _is_wanted(self, node: SharingHost) -> bool:
+        """Whether a node has the id and the folder that the worker has asked for."""
         request, settings = self._request, node.engine.settings
         folders = os.path.realpath(settings.folder), folder_in_server(settings, request.server_pid)
         return node.nid == request.nid and os.path.realpath(request.folder) in folders
 
     def _postpone(self, node: SharingHost, start: Callable[..., None]) -> None:
-        """Take the place of `start`. The engine asks `remote` whenever the node is used."""
+        """Keep a node's real `start` for later. `node.start()` calls this during the import."""
         if self._is_wanted(node):
             self._node = node
             node.engine.settings.folder = self._request.folder
         self._starts[node] = start
+
+        # The engine calls `remote` to learn where a command should go, so this sees the first use.
         node.engine.remote = partial(self._start_for_use, node)
 
     def _start_for_use(self, node: SharingHost) -> RemoteEngine | None:
@@ -193,6 +214,7 @@ class DedicatedProcess:
         return node.engine.elsewhere()
 
     def _start(self, node: SharingHost) -> None:
+        """Run a node's postponed start, unless that has happened already."""
         with self._starting, self._files.outside_import():
             start = self._starts.pop(node, None)
             if start is None:
@@ -201,13 +223,16 @@ class DedicatedProcess:
             if node is not self._node or self._has_begun:  # the program has a second node
                 start()
                 return
+
             self._has_begun = True
             request = self._request
             if self._lock_fd < 0:
+                # We are a successor. Our predecessor hangs up once it has stopped its node.
                 self._report_and_wait(Outcome.IMPORTED)
                 if node.shutdown_flag:
                     raise StartError("it was told to stop")
                 self._lock_fd = lock_folder(request.folder, request.nid)
+
             self._succession = Succession(node, request, self._files)
             assignment = Assignment(
                 lock_fd=self._lock_fd,
@@ -234,7 +259,7 @@ class DedicatedProcess:
     # Ending
 
     def _watch_server(self) -> NoReturn:
-        """End this process with the server, wherever the main thread is."""
+        """End this process if the server ends or the import hangs. This has its own thread."""
         import_deadline = time.monotonic() + IMPORT_SECONDS_MAX
         while is_running(self._request.server_pid):
             if not self._has_begun and time.monotonic() > import_deadline:
@@ -242,6 +267,7 @@ class DedicatedProcess:
                 self._give_up(Outcome.NOT_IMPORTABLE, error)
                 break
             time.sleep(POLL_SECONDS)
+
         if self._has_begun:
             self._stop_node()
             time.sleep(EXIT_SECONDS_MAX)  # as a rule, the main thread exits before that

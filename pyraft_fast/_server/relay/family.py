@@ -1,4 +1,9 @@
-"""Tells the processes of one server from those of another program."""
+"""Tells the processes of one web server from those of another program.
+
+A worker that finds the node's folder locked by a sibling should become its client. An unrelated
+program that was given the same folder by mistake should get an error. To tell them apart, each
+process finds the pid of its server's first process, such as gunicorn's master, and they compare it.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +21,11 @@ _joined_pid = 0  # see `join_server`
 
 
 def shares_namespace(pid: int) -> bool:
-    """Whether the process at the other end of a socket has our pid namespace.
+    """Whether a socket's peer, for which the kernel reports `pid`, is in our pid namespace.
 
-    Otherwise its pids say nothing here: the first process of every container is 1. The kernel gives
-    a process that we cannot see the pid 0, and one in a container of ours more pids than we have.
+    Pids from different containers cannot be compared: the first process of each is 1. The kernel
+    reports 0 for a peer that is outside our namespace. A peer in a nested one has more pids than we
+    have, one for each level. If /proc does not tell, we assume the same namespace.
     """
     with contextlib.suppress(OSError):  # it has ended, or /proc hides it
         return pid != 0 and _pid_count(pid) == _pid_count("self")
@@ -33,6 +39,7 @@ def is_trusted(connection: socket.socket) -> bool:
 
 
 def _pid_count(pid: int | str) -> int:
+    """Return the number of nested namespaces in which a process has a pid. Raises OSError."""
     status = Path(f"/proc/{pid}/status").read_bytes()
     return len(status.partition(b"\nNSpid:")[2].partition(b"\n")[0].split())
 
@@ -51,7 +58,7 @@ def must_start_quickly() -> bool:
 
 
 def join_server(pid: int) -> None:
-    """Count this process and its forks as part of that server."""
+    """Make `server_pid` return `pid`. A dedicated process is no fork, so it has to be told."""
     global _joined_pid
     _joined_pid = pid
 
@@ -68,11 +75,14 @@ def server_pid() -> int:
 
     creator = parent_process()
     pid = reloader_pid() or (creator and creator.pid) or os.getpid()
+
+    # Climb through the ancestors for as long as each is a fork of its parent, without an exec.
     with contextlib.suppress(OSError):  # the parent is gone, or hidden from us
         while True:
             process = describe_process(pid)
             parent = describe_process(process.parent)
-            # Sandboxes report no flags, and servers may change their workers' titles.
+            # Either sign can be missing: some sandboxes do not report the kernel's fork flag, and
+            # some servers change their workers' command lines.
             is_fork = process.is_fork or process.command == parent.command
             if not is_fork or process.session != parent.session:  # a daemon has left its parent
                 break

@@ -2,8 +2,11 @@
 
 We cannot tell whether new workers will follow. If not, a container or systemd may kill this process
 as soon as the server has ended. So that worker waits while the node does what a clean stop does:
-it hands over leadership, and writes a snapshot if its log needs the program's handlers. Further
-writes of handlers would need another one, so they wait until the server has had time to end.
+it hands over the leadership, and writes a snapshot if needed.
+
+The snapshot matters if the log has commands of the program's own handlers. Without it, the next
+release would replay those with its changed code. Further writes of handlers would need another
+snapshot, so they wait until the server has had time to end.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from pyraft_fast._server.process.engine import Engine
 
 SNAPSHOTS_MAX: Final = 2  # the first may miss the writes that were under way
 POLL_SECONDS: Final = 0.1
-HOLD_SECONDS: Final = 1.5  # that a server may need to end, after its last worker
+HOLD_SECONDS: Final = 1.5  # the time that a server gets to end after its last worker has exited
 
 
 async def see_off(

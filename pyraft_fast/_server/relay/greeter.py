@@ -1,4 +1,9 @@
-"""Answers the workers while a dedicated process imports the program, so that they can start."""
+"""Answers the workers while a dedicated process imports the program, so that they can start.
+
+The import may take many seconds, in which the folder is locked but there is no `Owner` yet. A
+worker's `start` blocks until it is greeted. So the greeter accepts its connection, and says that
+the node is not ready. When the real owner listens, the greeter hangs up, and the workers reconnect.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,9 @@ class Greeter:
     """Stands in for the `Owner`, in a thread of its own."""
 
     def __init__(self, listener: socket.socket, server_pid: int, is_takeover: bool) -> None:
-        listener.listen(CLIENT_BACKLOG)  # clients see the pid of whoever called this last
+        # The launching worker has called `listen` already. We repeat it, because clients see the
+        # last process that did so as their peer.
+        listener.listen(CLIENT_BACKLOG)
         self._greeting = GREETING.pack(PROTOCOL, server_pid)
         self._greeting += frame("status", {"is_established": is_takeover})
         self._thread = LoopThread("pyraft-greeter")
@@ -50,7 +57,7 @@ class WaitingClient(Channel):
             transport.abort()
 
     def on_hello(self, files: dict[str, str], taken_at: float, request: str = "") -> None:
-        """The worker will repeat this to the owner."""
+        """Admit every worker. The real owner compares releases when the worker reconnects."""
         self.send(frame("admission", True))
 
     def on_catch_up(self, number: int) -> None:

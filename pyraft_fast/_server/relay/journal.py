@@ -1,7 +1,19 @@
-"""Sends the owner's machines to the clients that follow them: first a copy, then every change.
+"""Keeps the clients' mirrors up to date: each gets a copy of the machines, and then every change.
 
-Values travel as they are stored, so the owner decodes nothing. A client gets a new copy after
-anything but a plain change, such as a snapshot or a migration, or if it falls too far behind.
+    serving thread           relay loop                       client
+    Journal ── changes ────► a Follower for each mirror ────► Mirror
+
+A machine's state is in *stores*, key-value maps that each have a name, or `title`. The *catalog* is
+the store with the machines' versions. A copy consists of these messages:
+
+    begin      the position in the log, its time, and the rules that the nodes have agreed on
+    items      some items of one store; repeated
+    history    some recent changes from the *feed*, the buffer behind `node.changes`; repeated
+    loaded     the copy is complete
+
+Values travel as they are stored, so the owner builds none of the program's objects. A client gets a
+new copy if the state changes as a whole, as through a snapshot or a migration. It also gets one if
+it falls too far behind, so that a slow client cannot fill the owner's memory.
 """
 
 from __future__ import annotations
@@ -26,7 +38,7 @@ from pyraft_fast.machines._versions import catalog
 
 FRAME_ITEMS_MAX: Final = 1000
 FRAME_BYTES: Final = 1 * MIB  # a frame ends with the item that exceeds this
-AGAIN_SECONDS: Final = 0.1  # after the node could not be copied
+AGAIN_SECONDS: Final = 0.1  # the pause after a copy has failed
 
 
 def _pieces(rows: Iterator[list[object]]) -> Iterator[list[list[object]]]:
@@ -62,25 +74,25 @@ class Journal:
     # In the serving thread
 
     def changed(self, part: StoreView) -> None:
-        """See `feed.FeedListener`."""
+        """Record the changes that a command has made to one store. The feed calls this."""
         ends = part.ends
         names = {*part.changes, *part.deadlines} if ends or part.deadlines else ()
         deadlines = {name: ends.get(name) for name in names}
         self._add(part, dict(part.changes), deadlines, [*part.removed])
 
     def expired(self, part: StoreView, name: str) -> None:
-        """See `feed.FeedListener`."""
+        """Record an item's expiry as a deletion."""
         self._add(part, {name: None}, {}, [])
 
     def replaced(self) -> None:
-        """See `feed.FeedListener`."""
+        """Invalidate all mirrors, because the state has changed as a whole."""
         self._updates = []
         soon(self._loop, self._send, None)
 
     def _add(self, part: StoreView, *update: object) -> None:
         if self.followers:
             if not self._updates:
-                asyncio.get_running_loop().call_soon(self.flush)  # when no command is half done
+                asyncio.get_running_loop().call_soon(self.flush)  # It runs between commands.
             self._updates.append([self.store.version, part.title, *update])
 
     def flush(self) -> None:
@@ -99,13 +111,17 @@ class Journal:
         for name, lineage in lineages.items():
             if lineage.entry.converting:
                 raise TryAgain(f"{name} is being migrated")
+
+        # Flush first, so that no change that is in the copy is also sent after it.
         feed = self._machines.feed
         feed.listener = self
         missing, records = feed.history()
         self.flush()
+
         stores = [store.databases.enter(MACHINES)]
         stores += [title for name in lineages for title in catalog.stores_of(store.databases, name)]
-        # Stored values are immutable, so references are enough.
+        # Stored values are immutable, so shallow copies fix the state. The slow part, encoding it,
+        # happens when the relay loop iterates over `frames`.
         tables = [
             (
                 store.number,
@@ -131,17 +147,17 @@ class Journal:
 
         soon(self._loop, follower.restart, frames())
 
-    # In the owner's loop
+    # In the relay loop
 
     def _send(self, updates: Sequence[object] | None) -> None:
-        """Pass on updates, or None if the copies are void."""
+        """Queue updates for every client. None means that all need a new copy."""
         data = None if updates is None else frame("updates", *updates)
         for follower in self.followers:
             follower.add(data)
 
 
 class Follower:
-    """The changes that one client has yet to be sent. Owner's loop only."""
+    """Sends copies and changes to one client, as fast as that reads them. Relay loop only."""
 
     def __init__(self, journal: Journal, channel: Channel) -> None:
         self._journal = journal
@@ -156,7 +172,7 @@ class Follower:
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
-        """The client is gone."""
+        """Stop sending, because the client is gone."""
         self._journal.followers.discard(self)
         self._task.cancel()
 
@@ -184,10 +200,13 @@ class Follower:
                 self._syncs.append(number)
                 self._news.set()
 
+        # As a read, the flush waits until the node is current. Its updates reach the relay loop
+        # before `queue` does, so the answer follows them.
         pending = self._journal.engine.read_here("sync", self._journal.flush)
         pending.add_done_callback(lambda done: soon(self._channel.loop, queue, done))
 
     async def _run(self) -> None:
+        """Keep sending what is due, in this order: a copy, updates, and the answers to `sync`."""
         while True:
             self._news.clear()
             error = None
@@ -197,13 +216,16 @@ class Follower:
                     continue  # `restart` has been called
                 except Exception as refusal:
                     error = refusal
+
+            # Take all three at once. Anything that arrives while we send belongs to the next round.
             copy, updates, syncs = self._copy, self._updates, self._syncs
             self._copy, self._updates, self._syncs, self._updates_bytes = iter(()), [], [], 0
             for data in copy:
                 self._channel.send(data)
-                await asyncio.sleep(0)  # answers to commands go out in between
+                await asyncio.sleep(0)  # A large copy must not hold up the relay loop.
                 await self._channel.has_space.wait()
             for data in (*updates, *(answer_frame(number, error) for number in syncs)):
                 self._channel.send(data)
             await self._channel.has_space.wait()
+
             await (self._news.wait() if error is None else asyncio.sleep(AGAIN_SECONDS))

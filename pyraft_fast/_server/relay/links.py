@@ -1,6 +1,11 @@
-"""A client's two ways to the node's state: through the owner, or directly once it has taken over.
+"""A client's two ways to read the node's state, behind one interface.
 
-Methods return errors instead of raising them. Relay loop only.
+An `OwnerLink` is the client's end of the control socket, and runs reads on the mirror. If this
+process takes the node over, a `LocalLink` replaces it, and runs them on the node itself. So a
+`node.until(...)` that is waiting in `remote` can carry on across a takeover.
+
+A read is a function. It returns a `Wait` if its condition does not hold yet, and then runs again
+when the data change. Methods return errors instead of raising them, and run in the relay loop.
 """
 
 from __future__ import annotations
@@ -22,19 +27,19 @@ from pyraft_fast.future import Future
 class LocalLink:
     """The node in this process."""
 
-    is_leaving = False  # the node stops, or the connection is gone
+    is_leaving = False  # set when this process hands the node over
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
     def catch_up(self) -> Future:
-        """See `Engine.catch_up`."""
+        """Return a future that completes when the node serves, and has every acknowledged write."""
         return self._engine.catch_up_here()
 
     async def read(
         self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
     ) -> object:
-        """See `Engine.read`. `on_wait` may be called when the function has to wait."""
+        """Run a function as a read on the node. The node does the waiting, without `on_wait`."""
         pending = self._engine.read_here(name, function)
         try:
             return await value_of(pending)
@@ -43,7 +48,11 @@ class LocalLink:
 
 
 class OwnerLink(Channel):
-    """The connection to the owner. `closed` gets the fields of `ended`, or None."""
+    """The connection to the owner. `Channel` calls `on_NAME` for each message NAME.
+
+    The future `closed` completes when the connection ends. Its value is the node's exit status and
+    reason if the node stays down, and None if a client may take over.
+    """
 
     def __init__(
         self,
@@ -92,7 +101,7 @@ class OwnerLink(Channel):
         return request
 
     def catch_up(self) -> Future:
-        """See `LocalLink`."""
+        """Return a future that completes when the owner's node has every acknowledged write."""
         return self._ask("catch_up")
 
     def sync(self) -> Future:
@@ -102,7 +111,8 @@ class OwnerLink(Channel):
     async def read(
         self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
     ) -> object:
-        """See `LocalLink`."""
+        """Run a function on the mirror until it has a result. Call `on_wait` before each wait."""
+        # If the mirror becomes invalid during a wait, the next sync awaits a new copy, or fails.
         while (error := await value_of(self.sync())) is None:
             while self._mirror.is_loaded:
                 value = self._mirror.run(name, function)

@@ -1,6 +1,13 @@
 """A client's copy of the machines, on which `node.until` and `node.changes` run as on a node.
 
-It uses the stores and the feed of the client's own node, which is not running. Relay loop only.
+A client has a complete node object, which is just not running. We load the owner's data into that
+node's *stores*, the key-value maps that hold the machines' fields, and into its *feed*, the buffer
+of recent changes. The ordinary code for reads then works unchanged.
+
+The owner's `journal` sends a copy, which arrives through `begin`, `add_items`, `add_history` and
+`finish`. Changes follow through `update`. All of it runs in the relay loop.
+
+A store's `title` is its name. A machine's `lineage` holds all of its versions that the program has.
 """
 
 from __future__ import annotations
@@ -20,10 +27,10 @@ from pyraft_fast.machines._state.transaction import StoreView
 
 
 class Mirror:
-    """Applies what `journal` sends."""
+    """Loads and updates the copy, runs reads on it, and wakes those that wait for a change."""
 
     def __init__(self, machines: Machines, store: Store) -> None:
-        self.cluster = 0  # its id, once there has been a copy
+        self.cluster = 0  # the cluster's id, known after the first copy
         self.is_loaded = False
         self._machines = machines
         self._store = store
@@ -33,13 +40,14 @@ class Mirror:
         self._failures: dict[str, int] = {}
 
     def begin(self, agreement: bytes, version: int, now_ms: int) -> None:
-        """Drop the old copy."""
+        """Drop the old copy, and adopt the owner's rules, position in the log, and time."""
         self.void()
         store = self._store
         for lineage in self._machines.versions.lineages.values():
             lineage.stop_views()
             lineage.transaction.end()  # we may have been forked in the middle of a command
-        # They belong to a node that has run here before.
+
+        # If the node has run in this process before, these callbacks still lead into that run.
         store.agreed = store.background_jobs.wake = None
         store.clear()
         store.agree(read_agreement(agreement))
@@ -56,7 +64,10 @@ class Mirror:
         self._history += rows
 
     def finish(self, cluster: int, missing: list[int]) -> None:
-        """The copy is complete."""
+        """Attach the machines to the loaded stores, restore the feed, and allow reads.
+
+        `missing` is the position of the newest change that the feed's history may lack.
+        """
         parts = self._parts = {}
         for lineage in self._machines.versions.lineages.values():
             lineage.examine()
@@ -64,6 +75,7 @@ class Mirror:
             if release is not None:
                 own = release.machine._fields, *release.tables.values()
                 parts.update({part.title: part for part in own})
+
         rows, self._history = self._history, []
         records = [
             BufferedChange(entry, place, parts[title], name, stored)
@@ -81,6 +93,8 @@ class Mirror:
             part = self._parts.get(title)
             if part is None:  # the owner runs another version of the program
                 continue
+
+            # Store the changes as if a write had made them here, so that the feed sees them too.
             self._store.version = entry
             part.changes.update(changes)
             part.deadlines.update(deadlines)
@@ -90,12 +104,13 @@ class Mirror:
             if self._waits:
                 touched.update([part.key], ((title, name) for name in changes))
         self._store.version = version
+
         for woken, wait in self._waits.items():
             if not (woken.done() or touched.isdisjoint(wait.keys)):
                 woken.set_result(None)
 
     def void(self) -> None:
-        """The copy is no longer kept up to date."""
+        """Mark the copy as out of date, and wake all waiting reads so that they notice."""
         self.is_loaded = False
         for woken in self._waits:
             if not woken.done():
@@ -107,7 +122,7 @@ class Mirror:
         return handed_out(command.perform(None, [name]))
 
     async def wait(self, wait: Wait) -> None:
-        """Return when something that a read has looked at has changed, or the copy is void."""
+        """Return when something that a read has looked at has changed, or the copy is stale."""
         woken = asyncio.get_running_loop().create_future()
         self._waits[woken] = wait
         try:

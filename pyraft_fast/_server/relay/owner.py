@@ -1,4 +1,12 @@
-"""The owner's side: tells its clients the node's state, and when the node leaves."""
+"""The owner's end of the control socket, whose messages `channel` lists.
+
+Clients must know the node's role and members, whether it is ready for their calls, and when it is
+about to stop. `Owner` tells them, through a `ClientChannel` for each.
+
+This is also where a reload is noticed, since each client says which code it has. An owner that is a
+worker hands the node over as soon as a client has newer code. A dedicated process asks its
+`Succession`, and until it is replaced, tells newer workers that the node is not ready.
+"""
 
 from __future__ import annotations
 
@@ -23,17 +31,18 @@ from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 0.2
 CLOSE_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
+# The reasons for which the readiness probe fails during a reload.
 REPLACING: Final = "a new process is importing the program, and will take over the node"
 OVERLAPPING: Final = "the web server has workers of a newer release; it may be reloading"
 NO_WORKERS: Final = "the web server has no workers; it may be reloading"
 
 
 class Owner:
-    """Serves clients from now on. Relay loop only.
+    """Accepts clients on `listener`, and serves them until `close`. Relay loop only.
 
-    `resign` stops the node in this process for good. `hand_over` leaves it to a client whose code
-    `is_newer`; a dedicated process has a `succession` for that. With `is_takeover`, another
-    process of this server has had the node before.
+    `resign` stops the node in this process for good. `is_newer` compares a client's code with ours,
+    and `hand_over` begins a handover. A dedicated process uses its `succession` in place of those
+    two. With `is_takeover`, another process of this server has had the node before.
     """
 
     def __init__(
@@ -60,8 +69,8 @@ class Owner:
         self._is_dedicated = succession is not None
         self.clients: set[ClientChannel] = set()
         self.is_leaving = False
-        self._is_server_done = False  # its first process has stopped using the node
-        self._newer_code: CodeStamp | None = None  # to which the node moves
+        self._is_server_done = False  # the server's first process has said goodbye
+        self._newer_code: CodeStamp | None = None  # that of the client that caused a handover
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
         self._farewell: asyncio.Task[None] | None = None
@@ -72,10 +81,14 @@ class Owner:
         """Whether a new client may use this node. If it has newer code, the node will move."""
         if self._succession is not None:
             worker = self._succession.meet(code, request)
-            if request is not None or worker.change:  # and not a child that the node has forked
+
+            # A child that this process has forked is a client too, but no worker. It has no
+            # request.
+            if request is not None or worker.change:
                 client.worker = worker
                 self._end_farewell()
             return not worker.change
+
         if not self._is_newer(code):
             return True
         self._newer_code = code
@@ -84,18 +97,23 @@ class Owner:
         return False
 
     def is_outdated(self, started_at: float) -> bool:
-        """Whether a client of that age must leave the lock to another process."""
+        """Whether a client that started at that time must leave the lock to newer code."""
         if self._succession is not None:
             newer = [one.started_at for one in self.clients if one.worker and one.worker.change]
             return self._succession.has_successor or started_at < min(newer, default=0.0)
         return self._newer_code is not None and started_at < self._newer_code.taken_at
 
     def note_reload(self) -> None:
-        """Let a dedicated node follow its workers, and say so to a rollout's readiness probe."""
+        """Show the current workers to a dedicated node's `Succession`, and update its readiness.
+
+        The probe fails during a reload. Otherwise a rolling deployment would take the old node's
+        health as proof that the new release works.
+        """
         if self._succession is None or self.is_leaving:
             return
         workers = self._workers()
         self._succession.follow(workers)
+
         if self._succession.is_due.is_set():
             self.engine.reloading = REPLACING
         elif any(worker.change for worker in workers):
@@ -115,11 +133,13 @@ class Owner:
         if not self.clients:
             return
         self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
+
         # Forget a worker soon after its exit, because another process may get its pid.
         self._exiting_pids = set(filter(is_running, self._exiting_pids))
         if self._succession is not None:
             self._succession.check_worker_variables()
             self.note_reload()
+
         status = {
             **self.engine.cluster_info(),
             "role": self.engine.role,
@@ -129,6 +149,8 @@ class Owner:
         if self._succession is not None:
             status["is_superseded"] = self._succession.is_superseded
             status["is_saving"] = self._farewell is not None and not self._farewell.done()
+
+        # Skip a client that is not reading. A later status makes up for this one.
         data = frame("status", status)
         for client in self.clients:
             if client.has_space.is_set():
@@ -136,16 +158,20 @@ class Owner:
 
     def release(self, client: ClientChannel) -> None:
         """Hang up on a client that has said goodbye, once the node can do without it."""
+        # The server's first process is a client if it has started the node itself, as in a server
+        # with one process. Its goodbye means that the server is ending.
         if self._is_dedicated and client.pid == self._server_pid:
             self._is_server_done = True
         if self.resign_if_unused():
-            return  # it stays until the node has stopped
+            return  # The client stays connected until the node has stopped.
 
         if client.worker is not None:
             self._exiting_pids.add(client.pid)
         if client.worker is None or self._workers():
             client.hang_up()
             return
+
+        # This was the last worker, so the server may end, and this process be killed with it.
         self._end_farewell()
         farewell = see_off(self.engine, self._exiting_pids, client.hang_up)
         self._farewell = client.loop.create_task(farewell)
@@ -156,7 +182,7 @@ class Owner:
             self._farewell.cancel()
 
     def resign_if_unused(self) -> bool:
-        """Stop the node if the server itself and all others are done. Returns whether they are."""
+        """Stop the node and return True if all clients are done, the server's first process too."""
         is_unused = self._is_server_done and all(client.is_done for client in self.clients)
         if is_unused:
             self.resign()
@@ -177,6 +203,7 @@ class Owner:
                 client.send(frame("ended", *ended))
             client.flush()
             client.transport.close()
+
         loop = asyncio.get_running_loop()
         until = loop.time() + CLOSE_SECONDS_MAX
         while self.clients and loop.time() < until:
@@ -192,13 +219,13 @@ class ClientChannel(Channel):
         self._owner = owner
         self._follower: Follower | None = None
         self.started_at = 0.0  # by its `CodeStamp`
-        self._is_held = False  # its calls must not meet this node's older code
+        self._is_held = False  # it has newer code, so it must wait for the next owner
         self.pid = 0
-        self.worker: Worker | None = None  # if it is one of a dedicated node
+        self.worker: Worker | None = None  # set for the workers of a dedicated node
         self.is_done = False  # it has said goodbye
 
     def announce_leave(self) -> None:
-        """Tell the client that the node stops, and whether another one has newer code."""
+        """Tell the client that the node stops, and whether to leave the lock to newer code."""
         self.send(frame("leaving", self._owner.is_outdated(self.started_at)))
 
     def hang_up(self) -> None:
@@ -246,6 +273,8 @@ class ClientChannel(Channel):
             self._owner.note_reload()
 
     def on_catch_up(self, number: int) -> None:
+        """Say whether the node is ready. A client sends no calls until this has succeeded."""
+
         def answer(done: Future) -> None:
             soon(self.loop, self.send, answer_frame(number, done.value))
 

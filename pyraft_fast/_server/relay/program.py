@@ -1,4 +1,12 @@
-"""Tells a new interpreter how to import a worker's node, and checks that it gets the same one."""
+"""Tells a new interpreter how to import a worker's node, and checks that it gets the same one.
+
+A node holds the user's functions and classes, so it cannot be sent to a dedicated process. That
+process has to build it again, by running the same code as the worker. The worker describes this
+code in a `Program`, and `dedicated_main` calls `import_modules`, `call_factory` and `load_node`.
+
+The result may still differ, for example if the worker has added a handler in a hook of its server.
+`check_node` looks for that. After NotImportable, the worker runs the node itself.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +24,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.process.importing import MAIN_MODULES
 from pyraft_fast._server.relay.code_stamp import module_globals
 
+# An application on a server's command line, such as `shop.web:app` or `shop:create()`.
 APPLICATION: Final = re.compile(r"[^\W\d][\w.]*:[^\W\d][\w.]*(?P<call>\(.*\))?")
 
 
@@ -28,9 +37,9 @@ class Program(NamedTuple):
 
     modules: list[str]  # those that make and start it, in the order in which to import them
     node_name: str  # MODULE:NAME, or "" if no module has it
-    is_named: bool  # the user has given that name
-    factory: str  # see `factory_in`
-    traits: dict[str, str]  # see `traits_of`
+    is_named: bool  # the user has given that name, with `--dedicated-from`
+    factory: str  # the function that the server calls to make its application, or ""
+    traits: dict[str, str]  # the node's settings, handlers and so on, for `check_node`
 
     def check_modules(self) -> None:
         """Raise NotImportable if the script starts the node. Importing it could repeat its work."""
@@ -54,7 +63,10 @@ class Program(NamedTuple):
             pkgutil.resolve_name(self.factory)()
 
     def load_node(self) -> object:
-        """Fetch the object of that name, or call it if it is a function that has yet to run."""
+        """Return the object that `node_name` names, or its result if it is a function.
+
+        Returns None if the node comes from the factory, which has run already.
+        """
         if self.factory and self.node_name in ("", self.factory):
             return None
         if not self.node_name:
@@ -74,7 +86,8 @@ class Program(NamedTuple):
 
 
 def describe_program(node: Host, settings: Settings, modules: Sequence[str]) -> Program:
-    """Call this in the worker. `modules` have made and started the node."""
+    """Describe a worker's node, which `modules` have made and started. Call this in the worker."""
+    # Find the modules that have the node in a global variable. Any of them may add handlers to it.
     holders = {
         module: name
         for module, variables in module_globals()
@@ -82,9 +95,12 @@ def describe_program(node: Host, settings: Settings, modules: Sequence[str]) -> 
         if value is node and module not in MAIN_MODULES
     }
     first_holder = next((f"{module}:{name}" for module, name in holders.items()), "")
+
+    # If the user has named another source of the node, the server's factory is not called.
     factory = factory_in(sys.argv)
     if settings.dedicated_from and settings.dedicated_from != factory:
         factory = ""
+
     return Program(
         modules=[*dict.fromkeys([*modules, *holders])],
         node_name=settings.dedicated_from or first_holder,

@@ -1,7 +1,11 @@
-"""Stands in for the engine in a worker that does not have the node.
+"""Stands in for the engine in a client, so that the program can use its node as if it ran there.
 
-Commands go straight to the node's serving loop (`_calling.worker_lines`). This module knows when
-that is ready for them, and runs `until` and `changes` on the mirror.
+Commands go straight to the owner's serving loop (`_calling.worker_lines`). This module only lets
+them through once that node is ready, and stops them when the owner is gone.
+
+The reads behind `node.until` and `node.changes` run here, as tasks of the relay loop. They use the
+current *link* (see `links`), which leads to the mirror, or to our own node after a takeover. A
+`RemoteNode` outlasts its links, so a waiting read survives a change of owner.
 """
 
 from __future__ import annotations
@@ -31,8 +35,8 @@ from pyraft_fast.errors import TryAgain, Unavailable
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
-SYNC_SECONDS: Final = 60.0
-FAREWELL_SECONDS_MAX: Final = 0.5
+SYNC_SECONDS: Final = 60.0  # the interval at which a mirror in use is synced
+FAREWELL_SECONDS_MAX: Final = 0.5  # for each of the two waits in `close`
 SUCCESSOR_SECONDS_MAX: Final = 60.0
 POLL_SECONDS: Final = 0.01
 
@@ -53,28 +57,28 @@ class RemoteNode:
         self.status: dict[str, Any] = {}  # as the owner last reported it
         self.has_status = threading.Event()
         self.is_established = False  # this server's node is past its first start
-        self._is_admitted = False  # by an owner that has this worker's code
-        self._was_held = False  # by one that is being replaced
+        self._is_admitted = False  # the owner has accepted this worker's release
+        self._was_held = False  # an owner has told us to wait for the next one
         self.mirror = Mirror(machines, store)
         self.lines = WorkerLines(connect)
         self._store = store
         self._sender = sender
         self._loop = asyncio.get_running_loop()
         self._ident = threading.get_ident()  # of the loop's thread
-        self._link: Link | None = None  # to a node that has been ready
+        self._link: Link | None = None  # None until the node is ready
         self._keeping: asyncio.Task[None] | None = None
-        self._is_following = False
+        self._is_following = False  # the program has used the mirror
         self._is_closed = False
         self._tasks: dict[Future, asyncio.Task[None] | None] = {}
 
     # From any thread
 
     def submit(self, words: Words, target: int, blocks: bool) -> Future:
-        """See `Engine.submit`."""
+        """Send a command to the handler table `target`. With `blocks`, this thread will wait."""
         return self._sender.request([*words], target, blocks)
 
     def catch_up(self) -> Future:
-        """See `Engine.catch_up`."""
+        """Return a future that completes when the node serves, and has every acknowledged write."""
         answer = Future(("catch up",))
 
         async def ask() -> object:
@@ -85,7 +89,7 @@ class RemoteNode:
         return answer
 
     def read(self, name: str, function: Callable[[], object]) -> PendingRead:
-        """See `Engine.read`."""
+        """Run a function as a read in the relay loop, and return the future of its result."""
         pending = PendingRead(name)
         self._is_following = True
         self._begin(pending, partial(self._read, pending, name, function, time.monotonic()))
@@ -115,6 +119,7 @@ class RemoteNode:
             wait(lambda: self._link is not None, TAKEOVER_SECONDS_MAX)
 
     def _begin(self, answer: Future, work: Callable[[], Awaitable[Any]]) -> None:
+        """Have the relay loop run `work`, and complete `answer` with its result or exception."""
         if len(self._tasks) >= CALLS_MAX:
             answer.set(too_many_calls())
             return
@@ -126,6 +131,8 @@ class RemoteNode:
     # Reads of the mirror
 
     def _launch(self, answer: Future, work: Callable[[], Awaitable[Any]]) -> None:
+        """Start the task for `_begin`. It is cancelled if the caller leaves or times out first."""
+
         async def run() -> None:
             try:
                 value = await work()
@@ -135,7 +142,7 @@ class RemoteNode:
             answer.set(value)
 
         def end(_: Future) -> None:
-            if (task := self._tasks.pop(answer, None)) is not None:  # left, or timed out
+            if (task := self._tasks.pop(answer, None)) is not None:
                 task.cancel()
 
         self._tasks[answer] = self._loop.create_task(run())
@@ -144,17 +151,21 @@ class RemoteNode:
     async def _read(
         self, pending: PendingRead, name: str, function: Callable[[], object], born: float
     ) -> object:
+        """Run a read on the current link, and retry it if the node moves.
+
+        If the function waits with a time limit, that counts from `born`, even across a takeover.
+        """
         timer: asyncio.TimerHandle | None = None
         has_waited = False
 
         def on_wait(wait: Wait) -> None:
             nonlocal timer, has_waited
-            if not has_waited and wait.seconds is not None:  # it runs on through a takeover
+            if not has_waited and wait.seconds is not None:
                 left = born + wait.seconds - time.monotonic()
                 timer = self._loop.call_later(max(0.0, left), pending.set, wait.otherwise)
             has_waited = True
 
-        until: float | None = None  # that it waits for another worker to take the node over
+        until: float | None = None  # when we stop waiting for a takeover
         try:
             while True:
                 link = self._link
@@ -163,6 +174,7 @@ class RemoteNode:
                 )
                 if self._is_closed or not isinstance(value, Unavailable):
                     return value
+
                 if link is None or link.is_leaving:
                     until = until or time.monotonic() + TAKEOVER_SECONDS_MAX
                 # A condition that is waiting outlasts an outage, as it does on a node.
@@ -181,7 +193,7 @@ class RemoteNode:
     def use(self, link: Link | None, on_ready: Callable[[], None] | None = None) -> None:
         """Use this link as soon as its node is ready. None means that there is no owner.
 
-        If the node is in this process, `on_ready` takes the calls away from the lines.
+        If the node is in this process, `on_ready` then switches the calls to its engine.
         """
         if self._keeping is not None:
             self._keeping.cancel()
@@ -208,19 +220,26 @@ class RemoteNode:
             self._was_held = True
 
     async def _keep(self, link: Link, on_ready: Callable[[], None] | None) -> None:
+        """Wait until a link's node is ready, start to use it, and then keep the mirror in sync."""
         while isinstance(error := await value_of(link.catch_up()), BaseException):
             self.lines.trouble = str(error).partition(";")[0]
             await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)
-        if link.is_leaving:  # it may run older code, which this worker's calls must not meet
+
+        # An owner that is leaving may have older code, on which this worker's calls must not run.
+        if link.is_leaving:
             return
+
         self._link = link
         if on_ready is not None:
             on_ready()
             return
         self.lines.trouble = None
+
+        # A new owner sends nothing to the mirror until we ask. Readers of `node.changes` only wait
+        # for changes, so we ask for them.
         while isinstance(link, OwnerLink):
             if self._is_following:
-                link.sync()  # readers of changes make no calls that would restart the mirror
+                link.sync()
             await asyncio.sleep(SYNC_SECONDS)
 
     async def close(self) -> None:
@@ -228,6 +247,7 @@ class RemoteNode:
         self._is_closed = True
         for answer in list(self._tasks):
             answer.set(TryAgain(NOT_RUNNING))
+
         if self.lines.trouble is None:
             with contextlib.suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(self._answered(), FAREWELL_SECONDS_MAX)
@@ -238,6 +258,7 @@ class RemoteNode:
         self.use(None)
 
     async def _answered(self) -> None:
+        """Wait until the only open calls are blocking commands."""
         while not all(call.operation.kind.waits for call in list(self._sender.calls)):
             self.lines.read_all()  # their own loops may be waiting for this shutdown
             await asyncio.sleep(POLL_SECONDS)

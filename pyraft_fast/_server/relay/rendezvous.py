@@ -1,7 +1,11 @@
-"""How a process finds the owner of a node, or becomes the owner.
+"""Creates the owner's two Unix sockets, and connects clients to them.
 
-The folder's lock decides who owns the node. The socket needs no password, because only the user who
-runs the node can open it, and that user can read the node's files anyway.
+A process that finds the folder locked must learn whether the holder is a sibling, whose node it may
+use. So the owner begins each control connection with a *greeting*, which names its protocol and its
+server, and `connect` checks that.
+
+The sockets need no password, because only the user who runs the node can open them, and that user
+can read the node's files anyway.
 """
 
 from __future__ import annotations
@@ -58,8 +62,9 @@ def remove(folder: str, name: str) -> None:
 
 
 def connect_for_calls(folder: str, nid: str) -> socket.socket:
-    """Open a connection to the node's serving loop, which does not block. Raises OSError."""
-    connection: Any = _socket.socket(socket.AF_UNIX)  # gevent's sockets belong to one thread
+    """Open a non-blocking connection to the node's serving loop. Raises OSError."""
+    # gevent replaces `socket.socket` with a class that only one thread may use, but not `_socket`.
+    connection: Any = _socket.socket(socket.AF_UNIX)
     try:
         connection.setblocking(False)
         with short_path(folder, calls_socket_name(nid)) as path:
@@ -109,6 +114,7 @@ def connect(
             raise
         except OSError:  # it has no socket, or has just ended
             return None
+
         expected = GREETING.pack(PROTOCOL, server_pid)
         is_our_server = greeting[len(PROTOCOL) :] == expected[len(PROTOCOL) :]
         if is_our_server and greeting != expected:
@@ -122,6 +128,8 @@ def connect(
                 f"folder {folder} is in use by node {nid} in process {pid}, whose server has "
                 f"ended; {ELSEWHERE}"
             )
+
+        # A second node object in the owner's own process is not a sibling either.
         if not is_our_server or pid == os.getpid():
             return None
         undo.pop_all()

@@ -1,16 +1,20 @@
-"""The state of a shared node in one process: as a client, as the owner, or each in turn.
+"""Takes one process through its roles for a shared node: client, owner, or each in turn.
 
-Two threads do the work. One runs an event loop for the sockets. In a client, the other waits for
-the owner to end, and then races the other clients for the folder's lock.
+    enter ─┬─ wins the lock ───► owner ── a client has newer code: `_hand_over` ──► client
+           └─ finds an owner ──► client ── wins the lock later: `_take_over` ─────► owner
 
-When a client has newer code, as after a reload, the owner's second thread stops the node and makes
-the process a client. An old worker may live on for long, for example while it serves a stream.
+The standby thread makes both changes. In a client, it waits for the owner to end, and then races
+the other clients for the lock. In an owner, it waits for a client with newer code. We cannot just
+let the reload end the old owner, since that may live on for long, as when it serves a stream.
 
 With `dedicated`, the process that wins the lock starts a new interpreter as the owner, and remains
 a client. If that cannot import the node in this worker's release, the worker runs the node itself.
 
 A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
+
+`_node.lifecycle` calls `enter` to start. To stop, it calls `stop_takeover`, then `withdraw` before
+it stops the engine, and `close` afterwards.
 """
 
 from __future__ import annotations
@@ -60,11 +64,11 @@ from pyraft_fast.errors import ConfigError, RaftException, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
-BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
-GOODBYE_SECONDS_MAX: Final = 30.0  # that a process waits for a dedicated node to hang up
+BUSY_SECONDS_MAX: Final = 30.0  # how long a starting process waits for the owner's greeting
+GOODBYE_SECONDS_MAX: Final = 30.0  # how long a process waits for a dedicated node to hang up
 PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about to stop
-OUTDATED_SECONDS: Final = 3.0  # that processes with old code leave the lock to those with new code
-STARTS_MAX: Final = 3  # in a takeover; the last owner's ports may still be closing
+OUTDATED_SECONDS: Final = 3.0  # how long a process with old code leaves the lock to others
+STARTS_MAX: Final = 3  # attempts in a takeover; the last owner's ports may still be closing
 IN_USE_ADVICE: Final = (
     f"{ELSEWHERE}. To call it from another program, use pyraft_fast.client.Client"
 )
@@ -93,7 +97,7 @@ class SharingHost(Host, Protocol):
 
 
 class Assignment(NamedTuple):
-    """A dedicated process's instructions to its node. See `Owner` for the last two."""
+    """The arguments with which a dedicated process starts its node."""
 
     lock_fd: int
     on_listening: Callable[[], None]  # called once clients can find the owner
@@ -130,7 +134,7 @@ class SharedNode:
         if assignment is None:
             pin_folder(node, node.engine.settings, self._server_pid)
         self._folder = node.engine.settings.folder
-        self._forsaken: list[object] = []  # what a fork has left us; it must never be finalized
+        self._forsaken: list[object] = []  # the state from before a fork
         self._is_child = False
         self._has_started = has_started
         self.has_ended_for_all = False  # the owner has told us that no process may take over
@@ -148,8 +152,8 @@ class SharedNode:
         self._remote: RemoteNode | None = None
         self._link: OwnerLink | None = None
         self._local: LocalLink | None = None
-        self._is_outdated = Future(("outdated",))  # False once we stop anyway
-        self._defers_until = 0.0  # see `OUTDATED_SECONDS`
+        self._is_outdated = Future(("outdated",))  # True starts a handover; False means we stop
+        self._defers_until = 0.0  # we do not try the lock before this time
 
     @property
     def is_relay_client(self) -> bool:
@@ -163,9 +167,9 @@ class SharedNode:
 
     @property
     def _joining(self) -> threading.Lock:
-        """Held during a takeover, or while a child joins.
+        """The lock that is held during a takeover or a handover, or while a forked child connects.
 
-        It is made on first use, because gunicorn's workers turn to gevent only after the fork.
+        It is made on first use, because gunicorn's workers switch to gevent only after the fork.
         """
         return self._locks.setdefault("joining", threading.Lock())
 
@@ -178,12 +182,15 @@ class SharedNode:
         """
         if self._is_dedicated and has_greenlets():
             raise ConfigError("a dedicated node needs real threads; remove that setting, or gevent")
+
+        # A dedicated process has the lock already.
         if self._assignment is not None:
             self._lock_fd = self._assignment.lock_fd
             self._start_loop()
             self._own(self._assignment.is_takeover)
             self._assignment.on_listening()
             return True
+
         if self._is_dedicated:
             self._request = Request(
                 program=describe_program(self._node, self._engine.settings, modules),
@@ -195,6 +202,7 @@ class SharedNode:
                 server_pid=self._server_pid,
                 worker_pid=os.getpid(),
             )
+
         startup.make_folder(self._folder)
         connection = self._find_at_start()
         self._start_loop()
@@ -202,13 +210,17 @@ class SharedNode:
             connection = self._place_node(is_takeover=False)
         if not self.is_relay_client:
             return True
+
         remote = self._become_client(connection)
         if self._is_dedicated and not family.must_start_quickly():
             self._wait_for_reload(remote)
         return False
 
     def _wait_for_reload(self, remote: RemoteNode) -> None:
-        """Leave requests in the server's queue, where they outlast the change of processes."""
+        """Delay this worker's start while the dedicated process is being replaced.
+
+        Web requests then wait in the server's queue, instead of failing here for lack of a node.
+        """
         try:
             remote.wait_for_reload(lambda: self._node.shutdown_flag or not self.is_relay_client)
         except BaseException:  # from a signal handler
@@ -249,6 +261,7 @@ class SharedNode:
         return None
 
     def _is_superseded(self) -> bool:
+        """Whether the files on disk belong to a newer release than this worker has imported."""
         return self._release.is_superseded or self._is_newer(stamp_code())
 
     def _find(self) -> socket.socket | None:
@@ -270,6 +283,12 @@ class SharedNode:
         return None
 
     def _find_at_start(self) -> socket.socket | None:
+        """Retry `_find` until it succeeds, and return its result. Raises StartError.
+
+        The lock's holder may be about to listen or to exit, so it gets LOCK_SECONDS. That time
+        starts anew while the owner is too busy to greet us, or is a dedicated process whose server
+        has ended, but only within BUSY_SECONDS_MAX.
+        """
         began = time.monotonic()
         until = began + LOCK_SECONDS
         while True:
@@ -290,13 +309,19 @@ class SharedNode:
             else:
                 if connection is None or peer_of(connection)[0] != family.reloader_pid():
                     return connection
-                rendezvous.dismiss(connection)  # our reloader would keep the old code forever
+
+                # The owner is Flask's or Django's reloader, which has imported the program too. It
+                # never restarts, so it would keep the node on the old code forever.
+                rendezvous.dismiss(connection)
                 until = time.monotonic() + LOCK_SECONDS
             time.sleep(LOCK_POLL_SECONDS)
 
     def _own(self, is_takeover: bool) -> None:
-        """Serve clients. We keep the lock until they are told to look for a new owner."""
+        """Open both sockets, and serve clients. The caller holds the lock, and starts the node."""
         node, engine = self._node, self._engine
+
+        # The engine closes its copy of the lock when it stops. We keep ours until the sockets are
+        # removed, and the clients have been told whether they may take over.
         engine.lock = lambda: os.dup(self._lock_fd)
         try:
             for_calls = rendezvous.listen(self._folder, calls_socket_name(node.nid))
@@ -340,7 +365,7 @@ class SharedNode:
         self._standby.start()
 
     def _hand_over(self, is_outdated: Future) -> None:
-        """Once a client has newer code, stop the node here and work through that one."""
+        """In an owner's standby thread: wait for newer code, stop the node, and become a client."""
 
         def hold_calls() -> None:
             if self._local is not None:
@@ -399,13 +424,18 @@ class SharedNode:
         Raises NotImportable, StartError and ConfigError, and then still has the lock.
         """
         request.program.check_modules()
-        if self._is_newer(stamp_code()):  # it will import another release than we have
+
+        # If the files have changed since our import, the new process's node may rightly differ from
+        # ours, so give it nothing to compare.
+        if self._is_newer(stamp_code()):
             request = request._replace(program=request.program._replace(traits={}))
+
         folder, nid = self._folder, self._node.nid
         try:
             listener = self._listener = rendezvous.listen(folder, socket_name(nid))
         except OSError as error:
             raise StartError(f"cannot create a socket in {folder}: {error}") from None
+
         fds = [self._lock_fd, listener.fileno()]
         with listener, contextlib.closing(Launch(request, fds)) as launch:
             try:
@@ -414,6 +444,9 @@ class SharedNode:
                 launch.stop()
                 record_holder(self._lock_fd)
                 raise
+
+        # The new process has its own copy of the lock. Ours would keep the folder locked after that
+        # process has died.
         lock_fd = self._lock_fd
         self._listener = None
         self._lock_fd = -1
@@ -421,11 +454,13 @@ class SharedNode:
         return connection
 
     def _connect_to(self, launch: Launch) -> socket.socket | None:
+        """Wait until a new process has started the node, and connect. Returns None if we stop."""
         if not launch.wait_for_report(lambda: self._node.shutdown_flag):
             self._is_ending.set()
             if os.getpid() == self._server_pid:  # otherwise it goes on for the other workers
                 launch.stop()
             return None
+
         nid = self._node.nid
         with contextlib.suppress(TimeoutError):
             connection = rendezvous.connect(self._folder, nid, self._server_pid, BUSY_SECONDS_MAX)
@@ -436,6 +471,8 @@ class SharedNode:
     # As a client
 
     def _use_remote(self) -> RemoteNode:
+        """Redirect the engine's calls to the `RemoteNode`, which is made on first use."""
+
         def make() -> RemoteNode:
             node = self._node
             connect = partial(rendezvous.connect_for_calls, self._folder, node.nid)
@@ -453,18 +490,22 @@ class SharedNode:
         return remote
 
     def _stand_by(self, remote: RemoteNode, connection: socket.socket | None) -> None:
+        """In a client's standby thread: use one owner after another, until we take over or stop."""
         while connection is not None or not self._is_ending.is_set():
             if connection is not None:
                 self._follow(remote, connection)
                 connection = None
                 self._is_ending.wait(PAUSE_SECONDS)
                 continue
+
             try:
                 connection = self._find()
             except (StartError, TimeoutError) as error:
                 remote.lines.trouble = str(error).partition(";")[0]
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
+
+            # Without an error and without a connection, we have won the lock.
             if connection is None:
                 with self._joining:
                     if not self._is_ending.is_set():
@@ -473,7 +514,7 @@ class SharedNode:
                     return
 
     def _follow(self, remote: RemoteNode, connection: socket.socket) -> None:
-        """Use this owner until it ends."""
+        """Use this owner until the connection ends. If its node stays down, stop ours too."""
 
         def on_status(status: dict[str, Any]) -> None:
             remote.report(status)
@@ -501,10 +542,12 @@ class SharedNode:
         self._node.log_info(f"process {os.getpid()} works through the node in process {pid}")
         connection.setblocking(False)
         link = self._run(connect)
+
         ended = link.closed.get()
         if link.is_outdated:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
         self._run(remote.use, None)
+
         if ended is not None:
             self._is_ending.set()
             self.has_ended_for_all = True
@@ -525,6 +568,7 @@ class SharedNode:
             node.log_warn(f"the node has ended with its server, process {self._server_pid}")
             node.shutdown()
             return None
+
         is_owner = False
         for left in reversed(range(STARTS_MAX)):
             try:
@@ -540,16 +584,19 @@ class SharedNode:
                     node.fail(str(error), 1)
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
                     return None
+
+        # Reads that were waiting on the mirror go on with our own node.
         self._local = LocalLink(self._engine)
         self._run(remote.use, self._local, self._step_aside)
         return None
 
     def _step_aside(self) -> None:
-        """Our own node is ready, so new calls go to it directly."""
+        """Send new calls straight to our own engine, whose node is now ready."""
         if self._local is not None and not self._local.is_leaving:
             self._engine.remote = None
 
     def _disconnect(self) -> None:
+        """Leave the owner. A dedicated one hangs up itself, since it may have to save first."""
         link = self._link
         if link is None or link.transport is None:
             return
@@ -560,7 +607,7 @@ class SharedNode:
             link.transport.abort()
 
     def _give_up_goodbye(self, link: OwnerLink) -> None:
-        """Like a clean stop, wait for a snapshot as long as the node keeps saying that it saves."""
+        """Stop waiting for the owner to hang up, unless it has said anew that it is saving."""
         if self._remote is not None and self._remote.status.pop("is_saving", False):
             link.loop.call_later(GOODBYE_SECONDS_MAX, self._give_up_goodbye, link)
         elif link.transport is not None:
@@ -569,7 +616,7 @@ class SharedNode:
     # Stopping
 
     def stop_takeover(self) -> None:
-        """Begin no takeover from now on. Wait for one that has begun, but not for its data."""
+        """Allow no further takeover, and wait for one that has begun. Abort its loading of data."""
         self._is_ending.set()
         while not self._joining.acquire(timeout=PAUSE_SECONDS):
             if self._engine.is_starting:
@@ -604,6 +651,8 @@ class SharedNode:
         """In a forked child: let go of the parent's lock and sockets."""
         if self._thread is None and not self._is_child:
             return
+
+        # Our copies would keep the folder locked and the connections open after the parent's death.
         channels: Sequence[Channel | None] = [self._link, *getattr(self._owner, "clients", ())]
         fds = [channel.fd for channel in channels if channel is not None]
         fds += [] if self._listener is None else [self._listener.fileno()]
@@ -614,14 +663,18 @@ class SharedNode:
         forks.release([fd for fd in fds if fd >= 0])
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
+
         if self._thread is not None:
             self._thread.loop.set_exception_handler(lambda *_: None)  # its tasks never finish
+
+        # The parent's loop and transports must never be finalized here, so keep references to them.
         self._forsaken.append(dict(vars(self)))
         self._reset()
         self._is_child = True
         self._engine.remote = self._join_as_child
 
     def _join_as_child(self) -> RemoteEngine | None:
+        """Make a forked child a client. The engine calls this at the child's first call."""
         with self._joining:
             if self._remote is None and not self._is_ending.is_set():
                 self._start_loop()

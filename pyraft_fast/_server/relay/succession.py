@@ -1,14 +1,23 @@
-"""Keeps a dedicated node on the release of its workers: their code, files, paths and environment.
+"""Replaces a dedicated process when its workers have a new release.
 
-The calls of a worker with a newer release never meet the old one. The process is replaced when the
-last worker of its own release has gone, or when a newer one waits for the node. So a worker that
-fails while it starts changes nothing.
+A reload replaces the server's workers, but not the dedicated process, which would go on running old
+code. So that process compares each new worker's code, files, directory and environment with its
+own.
 
-The old process starts its successor as the newer worker would, and serves until the successor has
-imported the program. If the successor fails, the workers take over as they do after a crash.
+    connected workers    the process of release 1
+    1 1                  serves both
+    1 1 2                does not admit the new worker. If that fails to start, nothing changes.
+        2 2              starts a successor as those workers would, and serves during its import
+        2 2              stops its node; the successor takes the lock
 
-uvicorn may give up a reload even later, and keep its old workers. When only such workers are left,
-one of them takes the node. No new process could import their release any more.
+The replacement begins earlier if a new worker says that it needs the node, or has waited for a
+minute. If the successor fails, the workers take over as they do after a crash.
+
+uvicorn may give up a reload even after that, and keep its old workers. When only such workers are
+left, one of them runs the node itself, since no new process could import their release any more.
+
+Some environment variables, such as a worker's number, differ within one release. We call them
+*worker variables*, and ignore them for as long as the workers disagree on them.
 """
 
 from __future__ import annotations
@@ -28,9 +37,12 @@ from pyraft_fast._server.relay.dedicated import Launch, Request
 from pyraft_fast._server.relay.program import NotImportable
 from pyraft_fast.errors import ConfigError, StartError
 
-SIBLING_SECONDS_MAX: Final = 2.0  # between the stamps of workers that were started together
-ALONE_SECONDS_MIN: Final = 10.0  # until then, the siblings of a lone worker may be starting
-OVERLAP_SECONDS_MAX: Final = 60.0  # then an idle newer worker gets its node, despite old workers
+# Workers that start within this time of each other count as started together.
+SIBLING_SECONDS_MAX: Final = 2.0
+# A lone worker agrees with itself on every variable, so give its siblings this long to start.
+ALONE_SECONDS_MIN: Final = 10.0
+# After this long, a newer worker gets its successor even if it is idle and old workers remain.
+OVERLAP_SECONDS_MAX: Final = 60.0
 
 
 class Standing(enum.Enum):
@@ -53,7 +65,7 @@ class Worker:
 
 
 class Succession:
-    """The old process's side. `own` is the request with which it was started.
+    """Decides when this process is replaced. `own` is the request with which it was started.
 
     The checks run in the relay loop. Once `is_due` is set, the main thread calls `hand_over`.
     """
@@ -63,11 +75,11 @@ class Succession:
         self._own = own
         self._files = files
         self._worker_variables = set(own.worker_variables)
-        self._workers = {own.worker_pid: own}  # only kept up if they differ in a variable
+        self._workers = {own.worker_pid: own}  # by pid; grows only with worker variables
         self._disagreed_at = time.monotonic()
-        self._next: Request | None = None
-        self._has_met_launcher = False  # the worker whose request this process runs
-        self._is_for_newer_worker = False  # why the replacement is due
+        self._next: Request | None = None  # for the successor; None leaves the node to a worker
+        self._has_met_launcher = False  # the worker that `own` came from has connected
+        self._is_for_newer_worker = False  # the replacement is due because of a newer worker
         self.is_superseded = False  # the youngest worker so far has a newer release
         self._youngest_at = own.code.taken_at
         self.is_due = threading.Event()
@@ -78,8 +90,10 @@ class Succession:
         change = "the code" if code.replaces(self._own.code) else self._files.changed_for(code)
         if not change and request is not None:
             change = self._changed_directory(request) or self._changed_variable(request)
+
         if request is not None and code.taken_at > self._youngest_at:
             self.is_superseded, self._youngest_at = bool(change), code.taken_at
+
         if not change and request is not None:
             self._has_met_launcher |= request.worker_pid == self._own.worker_pid
             if self._worker_variables:
@@ -99,9 +113,11 @@ class Succession:
                 self._is_for_newer_worker = True
                 self._replace(newest.change, newest.request)
         elif Standing.SAME in standings and self._is_for_newer_worker:
+            # The newer workers have gone, and ours are still here: the reload was given up.
             self._is_for_newer_worker = False
             self.is_due.clear()
         elif standings == {Standing.OLDER} and not self.is_due.is_set():
+            # Right after our start, old workers may just have reconnected faster than the new one.
             is_expected = not self._has_met_launcher and is_running(self._own.worker_pid)
             if not is_expected:
                 self._node.log_warn("no worker of this release is left, so an older one takes over")
@@ -109,15 +125,18 @@ class Succession:
                 self.is_due.set()
 
     def check_worker_variables(self) -> None:
-        """Follow a variable again once the workers agree on it. Call this regularly.
+        """Replace this process if all workers have come to agree on a variable, and we differ.
 
-        After two quick reloads, a corrected setting looks like a worker's number at first.
+        Suppose an operator reloads with RATE=5, and a second later with RATE=6. The workers seem to
+        have started together, so RATE is taken for a worker variable. Once all of them have 6, we
+        know that it was a new setting. Call this regularly.
         """
         if not self._worker_variables:
             return
         for pid in [*self._workers]:
             if not is_running(pid):
                 del self._workers[pid]
+
         workers = [*self._workers.values()]
         agreed = {
             name
@@ -129,11 +148,13 @@ class Succession:
             return
         if len(workers) == 1 and time.monotonic() < self._disagreed_at + ALONE_SECONDS_MIN:
             return
+
         if names := sorted(agreed & self._differences(workers[-1])):
             self._worker_variables.difference_update(names)
             self._replace(f"the environment variable {names[0]}", workers[-1])
 
     def _replace(self, changed: str, request: Request | None) -> None:
+        """Ask the main thread for a replacement, unless one is due. `changed` is for the log."""
         if self.is_due.is_set():
             return
         self._node.log_info(f"{changed} has changed, so a new process takes over the node")
@@ -147,14 +168,17 @@ class Succession:
         return ""
 
     def _differences(self, worker: Request) -> set[str]:
+        """Return the names of the environment variables in which a worker differs from us."""
         ours, theirs = self._own.interpreter.environment, worker.interpreter.environment
         return {name for name, _ in ours.items() ^ theirs.items()}
 
     def _changed_variable(self, worker: Request) -> str:
+        """Describe a variable that shows a new release, or return "". May add worker variables."""
         own = self._own
         names = sorted(self._differences(worker) - self._worker_variables)
         if not names:
             return ""
+
         later_seconds = worker.code.taken_at - own.code.taken_at
         if later_seconds <= 0:
             return ""
@@ -175,6 +199,7 @@ class Succession:
         def is_called_off() -> bool:
             return is_stopping() or not self.is_due.is_set() or self._next is not request
 
+        # Closing the launch tells the successor to take the lock, so that must follow `stop_node`.
         with contextlib.ExitStack() as after_stop:
             try:
                 if request is not None:
@@ -187,5 +212,6 @@ class Succession:
                         launch.stop()
             except (NotImportable, ConfigError, StartError) as error:
                 self._node.log_warn(f"the new process has failed, so a worker takes over: {error}")
+
             if self.has_successor or not is_called_off():
                 stop_node()
