@@ -30,7 +30,8 @@ from pyraft_fast._server.process.signals import (
 from pyraft_fast.errors import StartError
 from pyraft_fast.future import Future, in_thread
 
-ENDING: Final = (signal.SIGTERM, signal.SIGHUP)  # Python already turns SIGINT into an exception
+# SIGINT is not among these, because Python already turns it into an exception.
+STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGHUP)
 SelfT = TypeVar("SelfT", bound="NodeContextManager")
 
 
@@ -61,7 +62,7 @@ class NodeContextManager(Lifecycle):
         def end() -> NoReturn:
             raise SystemExit(0)
 
-        self._with_block.signals.enter_context(on_signals(end, ENDING))
+        self._with_block.signals.enter_context(on_signals(end, STOP_SIGNALS))
         try:
             with after_own_handlers(self.shutdown):
                 self.start()
@@ -88,7 +89,7 @@ class NodeContextManager(Lifecycle):
             loop.call_soon_threadsafe(self._interrupt_with_block)
 
         self._with_block.signals.enter_context(polling(loop))
-        self._with_block.signals.enter_context(on_signals(end, ENDING))
+        self._with_block.signals.enter_context(on_signals(end, STOP_SIGNALS))
 
         # This inspects the caller's stack, which the new thread cannot see.
         self._note_request()

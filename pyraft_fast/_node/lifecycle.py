@@ -60,7 +60,7 @@ READY_WARN_SECONDS: Final = (5.0, 30.0)
 PYRAFT_INTERNALS: Final = ("set_leader", "do_leader", "do_follower", "do_candidate", "append_entry")
 
 
-class _OpenProperty(Generic[T]):
+class _OverridableProperty(Generic[T]):
     """A property that a program can overwrite, since it may use that name for its own attribute.
 
     It has no `__set__`, so Python prefers a value in the instance's dict.
@@ -83,10 +83,10 @@ class _Run:
     sharing: SharedNode | None = None
     # This is set when the start is over, even if it has failed.
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)
-    with_program: threading.Thread | None = None  # stops the node when the program exits
+    exit_watcher: threading.Thread | None = None  # stops the node when the program exits
     services: Services = dataclasses.field(default_factory=Services)
-    ending: threading.Thread | None = None  # runs `_shut_down`
-    is_for_all: bool = False  # no other worker may take the node over
+    shutdown_thread: threading.Thread | None = None  # runs `_shut_down`
+    ends_for_all: bool = False  # no other worker may take the node over
     is_in_use: bool = False  # the start has returned, so no exception can report a failure
     ends_on_sigterm: bool = False  # a web server in this process shuts down cleanly on SIGTERM
 
@@ -135,17 +135,17 @@ class Lifecycle(DataView):
                 "leadership, call node.request_transfer()"
             )
 
-    @_OpenProperty
+    @_OverridableProperty
     def peer_lock(self) -> threading.RLock:
         """A lock for pyraft's programs. They do not need it, because `peers` is a copy."""
         return vars(self).setdefault("peer_lock", threading.RLock())  # type: ignore[no-any-return]
 
-    @_OpenProperty
+    @_OverridableProperty
     def is_leader(self) -> bool:
         """Whether this node leads, as far as it knows. For work, use a leader task instead."""
         return self.state == "l"
 
-    @_OpenProperty
+    @_OverridableProperty
     def leader(self) -> str | None:
         """The id of the leader, or None if this node knows of none."""
         return self.engine.leader or None
@@ -272,7 +272,7 @@ class Lifecycle(DataView):
 
         if not self.shutdown_flag:
             run.is_in_use = True
-            run.with_program = stop_with_program(self.nid, self._stopped, self.shutdown)
+            run.exit_watcher = stop_with_program(self.nid, self._stopped, self.shutdown)
 
     def _serve(self) -> None:
         """Run the node in this process."""
@@ -403,9 +403,11 @@ class Lifecycle(DataView):
 
         # The serving thread gets here after a failure, or for the SHUTDOWN command. Both end a
         # shared node for all workers. A call from any other thread concerns only this process.
-        self._this_run.is_for_all = self.engine.in_loop()
+        self._this_run.ends_for_all = self.engine.in_loop()
         self.engine.shutdown_asked()
-        self._this_run.ending = start_thread(self._shut_down, f"pyraft-shutdown-{self.nid}", None)
+        self._this_run.shutdown_thread = start_thread(
+            self._shut_down, f"pyraft-shutdown-{self.nid}", None
+        )
 
     def _shut_down(self) -> None:
         run = self._this_run
@@ -422,13 +424,13 @@ class Lifecycle(DataView):
             self._stop_serving(sharing.withdraw if sharing is not None else lambda: None)
         finally:
             if sharing is not None:
-                sharing.close((self._exit.status, self._exit.reason) if run.is_for_all else None)
+                sharing.close((self._exit.status, self._exit.reason) if run.ends_for_all else None)
             self._feed.end()
             log("stopped")
             self._end_web_server()
             self._stopped.set()
-            if run.with_program is not None:
-                join_thread(run.with_program)
+            if run.exit_watcher is not None:
+                join_thread(run.exit_watcher)
 
     def _end_web_server(self) -> None:
         """End the server that needs this node, if a command or a failure has stopped the node."""
@@ -437,10 +439,10 @@ class Lifecycle(DataView):
         if sharing is None or not run.is_in_use:
             return
 
-        is_for_all = run.is_for_all or sharing.has_ended_for_all
-        if is_for_all and sharing.is_worker and end_master():
+        ends_for_all = run.ends_for_all or sharing.has_ended_for_all
+        if ends_for_all and sharing.is_worker and end_master():
             self.log_info("the web server ends with its node")
-        elif run.ends_on_sigterm and (is_for_all or self._exit.status):
+        elif run.ends_on_sigterm and (ends_for_all or self._exit.status):
             # After a failure in this worker alone, another one may still take the node over.
             self.log_info(f"process {os.getpid()} of the web server ends with its node")
             os.kill(os.getpid(), signal.SIGTERM)
@@ -453,9 +455,9 @@ class Lifecycle(DataView):
         """
         if not wait_for_end(self._stopped, self.shutdown, timeout):
             return False
-        ending = self._this_run.ending
-        if ending is not None and ending is not threading.current_thread():
-            ending.join()  # returns at once, and leaves none of our threads behind
+        shutdown_thread = self._this_run.shutdown_thread
+        if shutdown_thread is not None and shutdown_thread is not threading.current_thread():
+            shutdown_thread.join()  # returns at once, and leaves none of our threads behind
         return True
 
     def run(self) -> int:
