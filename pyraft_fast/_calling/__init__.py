@@ -36,9 +36,9 @@ The modules
     program           sends each attempt of a program's call to wherever its node is
     timers            a timer thread for those calls
     blocked_threads   interrupts a thread that waits in a blocking command
-    worker_lines  a worker's connections to the node
+    worker_lines      a worker's connections to the node
     worker_frames     the messages on those connections
-    async_line  an event loop's connection to a client port
+    async_line        an event loop's connection to a client port
     packed_calls      the node's side of a Python client's calls
     answers           decodes the answers of retried writes, and encodes errors
     failures          rebuilds exceptions from error replies

@@ -49,11 +49,11 @@ class AsyncLine(asyncio.BufferedProtocol):
         self.is_open = True
         self.is_packed = False  # see `expect_packed`
         self._silence = silence  # seconds to wait for a pending reply; 0 means forever
-        self._patient_until = 0.0  # silence is no failure before this time
+        self._silence_allowed_until = 0.0  # silence is no failure before this time
         self._parser = ReplyParser(text=True)
         self._waiting: deque[Receiver] = deque()
         self._last_contact = 0.0  # when data last arrived, or when waiting began
-        self._is_last = False  # close after the last pending reply
+        self._is_draining = False  # close after the last pending reply
         self._timer: asyncio.TimerHandle | None = None
         self._out: list[bytes] = []  # written at the end of this loop iteration at the latest
         self._loop = asyncio.get_running_loop()
@@ -75,7 +75,8 @@ class AsyncLine(asyncio.BufferedProtocol):
 
     def expect_packed(self) -> None:
         """Stop decoding replies as text, because those of `packed_calls` are msgpack."""
-        self.is_packed, self._parser = True, ReplyParser(text=False)
+        self.is_packed = True
+        self._parser = ReplyParser(text=False)
 
     def ask(self, data: bytes, count: int = 1) -> list[asyncio.Future[Any]]:
         """Send the `count` commands in `data`, and return a future for each. Raises OSError."""
@@ -90,7 +91,7 @@ class AsyncLine(asyncio.BufferedProtocol):
 
         # An idle connection is silent for a good reason, so count only from now.
         if not self._waiting:
-            self._last_contact = self._patient_until = self._loop.time()
+            self._last_contact = self._silence_allowed_until = self._loop.time()
             if self._timer is None and self._silence:
                 self._timer = self._loop.call_later(self._silence, self._check_silence)
         self._waiting += answers
@@ -103,7 +104,7 @@ class AsyncLine(asyncio.BufferedProtocol):
 
     def allow_silence(self, seconds: float) -> None:
         """Wait at least this long for the replies that are pending now."""
-        self._patient_until = max(self._patient_until, self._loop.time() + seconds)
+        self._silence_allowed_until = max(self._silence_allowed_until, self._loop.time() + seconds)
 
     def _write(self) -> None:
         data, self._out = b"".join(self._out), []
@@ -115,7 +116,8 @@ class AsyncLine(asyncio.BufferedProtocol):
         self._timer = None
         if not self._waiting:
             return
-        left = max(self._last_contact + self._silence, self._patient_until) - self._loop.time()
+        deadline = max(self._last_contact + self._silence, self._silence_allowed_until)
+        left = deadline - self._loop.time()
         if left <= 0:
             self.close(f"no answer within {self._silence:g} s", TimeoutError)
         else:
@@ -123,7 +125,7 @@ class AsyncLine(asyncio.BufferedProtocol):
 
     def finish(self) -> None:
         """Close the connection once all pending replies have arrived."""
-        self._is_last = True
+        self._is_draining = True
         if not self._waiting:
             self.close()
 
@@ -168,7 +170,7 @@ class AsyncLine(asyncio.BufferedProtocol):
                 answer = waiting.popleft()
                 if not answer.done():
                     answer.set_result(reply)
-        if self._is_last and not waiting:
+        if self._is_draining and not waiting:
             self.close()
 
     def connection_lost(self, error: Exception | None) -> None:

@@ -89,35 +89,48 @@ def failure_of(
     if refusal is not None:
         return refusal
 
-    failed_as = HandlerError if is_own_program else HandlerFailed
     reply, details = read_details(reply, partial(unpack_object, script=module))
     message = str(reply)[len(reply.code) + 1 :]
+
+    # The code word gives one class. The details may name those of the original exception.
     kind: Any = known.get(reply.code) or _find_class(reply.code, module)
-    kinds = [] if details is None else _classes(details.classes, known, module)
-    if kind is None and is_own_program:  # the module of an earlier version may have the same code
-        kind = next((one for one in kinds if getattr(one, "code", "") == reply.code), None)
+    originals = [] if details is None else _classes(details.classes, known, module)
+    if kind is None and is_own_program:
+        # The code is ambiguous if the program keeps an earlier version's copy of the class.
+        kind = next((one for one in originals if getattr(one, "code", "") == reply.code), None)
     if kind is None:
         return ReplyError(str(reply))
 
-    failed = read_failure(message) if kind is CommandError else None
-    if failed is not None and details is None:  # only the name of the class is known
-        name, text = failed
-        kinds = _classes([("builtins", name)], known, module)
-        error = blend(failed_as, message, kinds, [text], text)
-    elif details is not None and failed is not None:
-        text = failed[1] if details.text is None else details.text
-        error = blend(failed_as, message, kinds, details.args, text)
-    elif details is not None and kinds and not issubclass(kind, kinds[0]) and kind.code in OURS:
-        error = blend(kind, message, kinds, details.args)  # the program's, with a code of ours
+    raised = read_failure(message) if kind is CommandError else None
+    is_other_class = bool(originals) and not issubclass(kind, originals[0])
+    if raised is not None:
+        # The program has raised an ordinary exception. Without details, we know only its name.
+        name, text = raised
+        base = HandlerError if is_own_program else HandlerFailed
+        if details is None:
+            originals = _classes([("builtins", name)], known, module)
+            error = blend(base, message, originals, [text], text)
+        else:
+            text = text if details.text is None else details.text
+            error = blend(base, message, originals, details.args, text)
+    elif details is not None and is_other_class and kind.code in OURS:
+        # The program has raised a class of its own, which uses one of our codes.
+        error = blend(kind, message, originals, details.args)
     else:
-        if kind.__str__ is not RaftException.__str__:  # it may need attributes that were not sent
-            kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
-        error = kind.__new__(kind, message)  # skip `__init__`, which may take other arguments
+        error = _instantiate(kind, message)
 
     if details is not None:
         _restore(error, details)
     add_origin(error)
     return error
+
+
+def _instantiate(kind: type[RaftException], message: str) -> RaftException:
+    """Make an exception without calling its `__init__`, which may take other arguments."""
+    if kind.__str__ is not RaftException.__str__:
+        # The class's own `__str__` may need attributes that were not sent.
+        kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
+    return kind.__new__(kind, message)
 
 
 def _restore(error: RaftException, details: Details) -> None:

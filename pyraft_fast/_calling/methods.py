@@ -76,12 +76,12 @@ class Calls(Proxy):
             )
 
         # Once the function is in the instance's dict, Python finds it without `__getattr__`.
-        call = _call(method, self._ask, _answering(self._kind))
+        call = _make_method(method, self._ask, _answer_factory(self._kind))
         vars(self)[name] = call
         return call
 
 
-def _answering(kind: type[Machine]) -> Callable[..., Answer[Any]]:
+def _answer_factory(kind: type[Machine]) -> Callable[..., Answer[Any]]:
     """Return the factory for the awaitables of a machine's calls.
 
     During an upgrade, an earlier version of the machine may run the call, and raise its own copy of
@@ -91,8 +91,8 @@ def _answering(kind: type[Machine]) -> Callable[..., Answer[Any]]:
     return partial(AnswerInRollout, packages) if kind.machine_earlier else Answer
 
 
-def _call(
-    method: Method, ask: Ask, answering: Callable[..., Answer[Any]]
+def _make_method(
+    method: Method, ask: Ask, make_answer: Callable[..., Answer[Any]]
 ) -> Callable[..., Answer[Any]]:
     """Build the proxy's function for one method, with the method's name and signature."""
     name = method.name
@@ -111,7 +111,7 @@ def _call(
             for at in range(count):
                 words.append(encoders[at](args[at]))
         traceparent = current_trace() if TRACE_MODULE in sys.modules else None
-        return answering(ask(machine_call(words, PROGRAM, traceparent)), answer)
+        return make_answer(ask(machine_call(words, PROGRAM, traceparent)), answer)
 
     call.__name__ = method.function.__name__
     call.__doc__ = method.function.__doc__
@@ -131,7 +131,7 @@ class Waiting:
     def __getitem__(self, kind: type[M]) -> M:
         self._find(kind)
         if kind not in self._by_class:
-            self._by_class[kind] = _WaitingCalls(Calls(kind, self._ask))
+            self._by_class[kind] = _BlockingProxy(Calls(kind, self._ask))
         return self._by_class[kind]  # type: ignore[no-any-return]
 
 
@@ -154,7 +154,7 @@ class MachineCalls:
         return self._by_class[kind]  # type: ignore[no-any-return]
 
 
-class _WaitingCalls(Proxy):
+class _BlockingProxy(Proxy):
     """Wraps each method of a `Calls` proxy, so that it waits for its answer."""
 
     _calls: Calls

@@ -58,7 +58,7 @@ TAKEOVER_SECONDS_MAX: Final = 8.0
 # The envelope's deadline for a plain write. It is long, so that a busy cluster only delays it.
 PLAIN_WRITE_SECONDS: Final = 600.0
 # For any other write, the envelope's deadline comes after this fraction of the timeout.
-SHARE: Final = 0.75
+WRITE_TIMEOUT_FRACTION: Final = 0.75
 PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles each time
 PAUSE_SECONDS_MAX: Final = 0.5
 # The longest pause while no process has the node. It is short, since a check sends no request.
@@ -93,7 +93,7 @@ class Operation:
     """One command and its attempts. `seconds` is its timeout, or None for a plain call."""
 
     __slots__ = (
-        "_has_doubts",
+        "_is_in_doubt",
         "_is_probe_due",
         "_is_probe_sent",
         "_last_error",
@@ -130,7 +130,7 @@ class Operation:
         self._session: ClientSession | None = None
         self._made_at = now
         self._sent_at = now
-        self._has_doubts = False  # an attempt may have taken effect
+        self._is_in_doubt = False  # an attempt may have taken effect
         self._is_probe_due = False
         self._is_probe_sent = False
         self._last_error: BaseException | None = None
@@ -154,8 +154,10 @@ class Operation:
         # The deadline is fixed by our clock, and then converted to the cluster's. These steps are
         # separate because `_is_too_late_by_mistake` may ask for a new conversion alone.
         if self.kind.waits or not session.until:
-            seconds = PLAIN_WRITE_SECONDS if self.is_plain else SHARE * (self.deadline - now)
-            session.until = now + seconds
+            if self.is_plain:
+                session.until = now + PLAIN_WRITE_SECONDS
+            else:
+                session.until = now + WRITE_TIMEOUT_FRACTION * (self.deadline - now)
         if self.kind.waits or not session.until_ms:
             session.until_ms = self.clock.time_ms(session.until)
         return make_envelope(session.name, session.number, session.until_ms)
@@ -175,7 +177,7 @@ class Operation:
         """
         return max(self._made_at, moment) + self._seconds
 
-    def count_from(self, moment: float) -> None:
+    def extend_deadline_from(self, moment: float) -> None:
         """Allow a full timeout from `moment` on, unless the deadline is later already."""
         self.deadline = max(self.deadline, moment + self._seconds)
 
@@ -197,8 +199,8 @@ class Operation:
         """
         was_probe, self._is_probe_sent = self._is_probe_sent, False
         if is_lost or type(error) is Uncertain:
-            self._has_doubts = True
-        if self._has_doubts and not self.kind.may_repeat:
+            self._is_in_doubt = True
+        if self._is_in_doubt and not self.kind.may_repeat:
             return error
 
         # The probe has found no answer, so go back to sending the real write.
@@ -215,7 +217,7 @@ class Operation:
 
         # An error that no retry would cure is final, unless it may hide an earlier success.
         if not (is_too_late or self._is_passing(error)):
-            if was_probe or not self._leaves_doubts(error):
+            if was_probe or not self._stays_in_doubt(error):
                 return self._explained(error)
             self._is_probe_due = True
 
@@ -224,11 +226,11 @@ class Operation:
         self._last_error = error
         return self._next_attempt(now, has_no_node)
 
-    def _leaves_doubts(self, error: BaseException) -> bool:
+    def _stays_in_doubt(self, error: BaseException) -> bool:
         """Whether an earlier attempt may have taken effect, whatever this error says."""
         if type(error) in (TooLate, Forgotten):  # The cluster has checked the session for these.
             return False
-        return self._has_doubts and self.kind.is_write
+        return self._is_in_doubt and self.kind.is_write
 
     def _next_attempt(self, now: float, has_no_node: bool) -> float | RaftException:
         """Count a failure. Return the pause before the next attempt, or an error if time is up."""
@@ -306,7 +308,7 @@ class Operation:
         return str(self.words[0]).partition("@")[0][:100] if self.words else "a command"
 
     def _may_have_happened(self, is_in_flight: bool = False) -> bool:
-        return (self._has_doubts or is_in_flight) and not self.kind.is_read
+        return (self._is_in_doubt or is_in_flight) and not self.kind.is_read
 
     def _refusal(self, text: str) -> RaftException:
         """Build an "it did not happen" error, with the last error's class if it fits."""

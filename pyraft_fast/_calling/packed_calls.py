@@ -12,13 +12,13 @@ same checks as any client's command (`_commands.gate`).
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast._base.limits import ARGC_MAX
 from pyraft_fast._calling.answers import decode_answer, error_line
 from pyraft_fast._commands.envelope import split_envelope, wrap
 from pyraft_fast._commands.machine_call import REMOTE, machine_call
-from pyraft_fast._commands.spec import Source
+from pyraft_fast._commands.spec import CommandSpec, Source
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.plain import to_json
@@ -32,7 +32,21 @@ from pyraft_fast.protocol.replies import NO_REPLY
 MACHINE: Final = Source.MACHINE
 
 
-def unpack_call(words: list[str], find: Callable[[str], Any]) -> list[Any]:
+class FoundCommand(Protocol):
+    """The parts of the server's `BoundCommand` that `unpack_call` reads."""
+
+    @property
+    def refusal(self) -> RaftException | None: ...
+
+    @property
+    def whole(self) -> FoundCommand:
+        """The command itself, or the one that makes the attempts of a blocking command."""
+
+    @property
+    def spec(self) -> CommandSpec: ...
+
+
+def unpack_call(words: list[str], find: Callable[[str], FoundCommand | None]) -> list[Any]:
     """Expand a packed call to one word for each argument, and keep its envelope.
 
     `find` looks up a command by name. Raises CommandError if the call is malformed.

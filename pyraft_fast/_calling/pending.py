@@ -83,7 +83,8 @@ class PendingCall(Future):
         """Schedule a retry, or end the call, as `Operation.failed` decides from these arguments."""
         sender = self._sender
         outcome = self.operation.failed(error, sender.clock.time(), is_lost, has_no_node)
-        self.carrier, self._is_sent = None, False
+        self.carrier = None
+        self._is_sent = False
         if isinstance(outcome, BaseException):
             self._take_traceback(self._source)
             self.finish(outcome)
@@ -149,13 +150,13 @@ class SendQueue:
         self.waiting: OrderedDict[PendingCall, None] = OrderedDict()
         self.answered_at = -inf  # when the queue last moved because a call got its answer
         self._lock = threading.RLock()  # a signal handler may make a call
-        self._places = UNDER_WAY_MAX
+        self._free_places = UNDER_WAY_MAX
 
     def enter(self, call: PendingCall) -> bool:
         """Give a call a place. Returns False if it has to wait."""
         with self._lock:
-            if self._places > 0:
-                self._places -= 1
+            if self._free_places > 0:
+                self._free_places -= 1
                 return True
             self.waiting[call] = None
             return False
@@ -171,10 +172,10 @@ class SendQueue:
         """Free a place, and return the call that gets it."""
         with self._lock:
             if not self.waiting:
-                self._places += 1
+                self._free_places += 1
                 return None
             call = next(iter(self.waiting))
-            call.operation.count_from(self.answered_at)
+            call.operation.extend_deadline_from(self.answered_at)
             del self.waiting[call]
             return call
 
@@ -185,7 +186,7 @@ class Sender:
     def __init__(self, clock: LoopClock) -> None:
         self.clock = clock
         self.calls: dict[PendingCall, None] = {}  # all that have not ended
-        self._limited: dict[PendingCall, None] = {}  # the calls whose deadlines we watch
+        self._watched: dict[PendingCall, None] = {}  # the calls whose deadlines we watch
         self._armed_at = inf  # when the timer fires next
         self._writes = SendQueue()
         self._reads = SendQueue()
@@ -209,13 +210,13 @@ class Sender:
         queue = call.queue = self._writes if operation.kind.is_write else self._reads
         has_place = queue.enter(call)
         if not (has_place and operation.is_plain):
-            self._limit(call)
+            self._watch_deadline(call)
         return has_place
 
     def ended(self, call: PendingCall, value: Any) -> None:
         """Forget a call, and give its place to the next one."""
         self.calls.pop(call, None)
-        self._limited.pop(call, None)
+        self._watched.pop(call, None)
         queue, call.queue = call.queue, None
         if queue is None:
             return
@@ -227,13 +228,13 @@ class Sender:
         if following is not None:
             self.send_later(following, 0.0)
 
-    def _limit(self, call: PendingCall) -> None:
+    def _watch_deadline(self, call: PendingCall) -> None:
         """Let a call time out at its deadline, even in the middle of an attempt."""
         # Add the call before reading `_armed_at`. `_expire` resets that before it lists the calls,
         # so either it sees this call, or we see that a timer is needed.
-        self._limited[call] = None
+        self._watched[call] = None
         if call not in self.calls:  # another thread has taken it from the queue, and ended it
-            self._limited.pop(call, None)
+            self._watched.pop(call, None)
 
         deadline = call.deadline()
         if deadline < self._armed_at:
@@ -252,13 +253,13 @@ class Sender:
 
         self._armed_at = earliest = inf
         now = max(self.clock.time(), armed_at)
-        calls = list(self._limited)
+        calls = list(self._watched)
         for call in calls:
             deadline = call.deadline()
             if deadline > now:
                 earliest = min(earliest, deadline)
             else:
-                self._limited.pop(call, None)
+                self._watched.pop(call, None)
                 call.time_out()
 
         if earliest < self._armed_at:

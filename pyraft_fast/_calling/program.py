@@ -11,7 +11,7 @@ attempt asks `engine.elsewhere()` again.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -27,9 +27,12 @@ from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._calling.sessions import ClusterClock, Sessions
 from pyraft_fast._calling.timers import LoopClock, Timers
 from pyraft_fast._calling.worker_frames import CALL, REQUEST, write_call
+from pyraft_fast._calling.worker_lines import WorkerLines
 from pyraft_fast._commands.data.once import END
 from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
 from pyraft_fast._commands.raft_spellings import respelled
+from pyraft_fast._commands.table import Table
+from pyraft_fast._commands.words import Words
 from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
@@ -52,6 +55,33 @@ def too_many_calls() -> TryAgain:
     )
 
 
+class RemoteOwner(Protocol):
+    """The node, as seen from a process that does not run it."""
+
+    lines: WorkerLines
+
+
+class ProgramEngine(Protocol):
+    """The parts of `_server.process.engine.Engine` that calls use."""
+
+    @property
+    def remote(self) -> object:
+        """None if the node is surely not elsewhere. It is cheaper to test than `elsewhere`."""
+
+    def elsewhere(self) -> RemoteOwner | None: ...
+    def in_handler(self) -> bool: ...
+    def submit(self, words: Words, target: int = 0, blocks: bool = False) -> Future: ...
+    def submit_here(self, words: Words, target: int) -> Future: ...
+    def submit_read(self, words: Words, level: ReadLevel | None, may_wait: bool) -> Future: ...
+
+
+class TableHolder(Protocol):
+    """An entry of `node.worker_map`: pyraft's `Worker`, which is a set of handlers."""
+
+    @property
+    def table(self) -> Table: ...
+
+
 class ProgramHost(Protocol):
     """The parts of a node that its program's calls use."""
 
@@ -59,14 +89,13 @@ class ProgramHost(Protocol):
     def nid(self) -> str: ...
 
     @property
-    def engine(self) -> Any:
-        """See `_server.process.engine`."""
+    def engine(self) -> ProgramEngine: ...
 
     @property
     def machines(self) -> Machines: ...
 
     @property
-    def worker_map(self) -> dict[int, Any]: ...
+    def worker_map(self) -> Mapping[int, TableHolder]: ...
 
     @property
     def shutdown_flag(self) -> bool: ...
@@ -188,13 +217,13 @@ class ProgramSender(Sender):
 
         if timeout is None and (engine.remote is None or engine.elsewhere() is None):
             if method.is_write:
-                return engine.submit(words)  # type: ignore[no-any-return]
-            return engine.submit_read(words, level, method.waits)  # type: ignore[no-any-return]
+                return engine.submit(words)
+            return engine.submit_read(words, level, method.waits)
 
         # Let the engine decide whether a handler may write. A later attempt would come from the
         # timer thread, and escape that check.
         if method.is_write and engine.in_handler():
-            return engine.submit(words)  # type: ignore[no-any-return]
+            return engine.submit(words)
 
         kind = self._kinds.get(name)
         if kind is None:
@@ -212,7 +241,7 @@ class ProgramSender(Sender):
         # attempt would come from another thread, and pass.
         is_unknown = self.node.worker_map[0].table.resolve(words[0]) is None
         if is_unknown or engine.in_handler():
-            return engine.submit(words, 0, blocks)  # type: ignore[no-any-return]
+            return engine.submit(words, 0, blocks)
         return self.request(words, 0, blocks, timeout)
 
     def request(
@@ -297,7 +326,7 @@ class ProgramSender(Sender):
         now = self.clock.time()
         remote = engine.elsewhere()
 
-        if remote is not None and remote.lines.trouble is not None:
+        if remote is not None and remote.lines.why_not_ready is not None:
             call.failed(remote.lines.no_node(), has_no_node=True)
         elif operation.kind.is_write and now > self.cluster_clock.sampled_at + SAMPLE_SECONDS:
             # The envelope's deadline needs a recent sample of the cluster's clock. A thread that is

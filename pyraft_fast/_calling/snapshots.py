@@ -77,9 +77,13 @@ def _restore(
 
     A replay may run the user's program, so it gets a process of its own. Raises StorageError.
     """
-    flags = ["-i", "copy", "--dir", folder, *(["--program", program] if program else [])]
-    flags += [] if until is None else ["--until", until.isoformat()]
-    flags += ["--accept-changes"] if accepts_changes else []
+    flags = ["-i", "copy", "--dir", folder]
+    if program:
+        flags += ["--program", program]
+    if until is not None:
+        flags += ["--until", until.isoformat()]
+    if accepts_changes:
+        flags.append("--accept-changes")
     command = [interpreter(), "-m", "pyraft_fast", "restore", *flags, "--", source]
 
     with ProgressLine(sys.stderr) as progress:
@@ -101,7 +105,8 @@ def spooled(pieces: Iterable[bytes]) -> Iterator[str]:
 
 def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
     """Load the catalog, and each store whose name `is_wanted`. Raises StorageError."""
-    meta, main = read_meta(path), Store()
+    meta = read_meta(path)
+    main = Store()
     main.begin(meta.time_ms)
 
     # In the file, a DATABASE item names the store to which the following items belong.
@@ -135,25 +140,35 @@ def read_copy(
     worker = SimpleNamespace(handler={})
     machines = Machines(SimpleNamespace(store=store, random=random.Random(), worker=worker))
     machines.add(*kinds)
-    versions, level = machines.versions, max(store.level, LEVEL_MIN)
-    if not versions.stored_version(machine.machine_name):
+    if not machines.versions.stored_version(machine.machine_name):
         known = ", ".join(sorted(store.databases.enter(MACHINES).data)) or "none"
         raise ConfigError(f"the data have no machine {machine.machine_name!r}; they have {known}")
+
+    _migrate(machines, store)
+    for kind in kinds:
+        _seal(machines.find(kind))
+    return _reading(machines.find(machine))
+
+
+def _migrate(machines: Machines, store: Store) -> None:
+    """Apply the log entries with which a cluster would bring the data to the newest classes."""
+    versions = machines.versions
+    level = max(store.level, LEVEL_MIN)  # the version of our own rules that the data follow
     for lineage in versions.in_order():
         for words in versions.local_entries(lineage):
-            if not is_converting(store):  # the level rises only after that
+            if not is_converting(store):  # The level rises only once a conversion is over.
                 store.agree(store.agreement._replace(level=level))
             versions.apply(None, words)
-            if words[3] == "filled" and words[5]:
+
+            # The step `filled FIELD FLAG` ends the filling in of a new field's defaults.
+            has_made_up_defaults = words[3] == "filled" and words[5]
+            if has_made_up_defaults:
                 logger.warning(
                     "the data lack a new field of %s.%s, so this copy has made up its defaults; "
                     "the cluster will store others",
                     lineage.name,
                     words[4],
                 )
-    for kind in kinds:
-        _seal(machines.find(kind))
-    return _reading(machines.find(machine))
 
 
 def _seal(machine: Machine) -> None:

@@ -272,14 +272,14 @@ class WorkerLines:
     """All connections of a worker. Create it in the relay loop; then any thread may use it."""
 
     def __init__(self, connect: Callable[[], socket.socket]) -> None:
-        self.trouble: str | None = "it is starting"  # why the node takes no calls, if so
+        self.why_not_ready: str | None = "it is starting"  # None while the node takes calls
         self.has_missed_node = False  # a call has failed because the node was not ready
         self._connect = connect
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
         # A connection is kept alive by its loop, its calls or the pool. If we held it too, a loop
         # that the program drops without closing it could never be freed. The keys are `id()`s.
-        self._lines: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
+        self._connections: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
         self._by_loop: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
         self._pool: list[WorkerLine] = []
         self._loop.call_later(SWEEP_SECONDS, self._sweep)
@@ -292,69 +292,69 @@ class WorkerLines:
                 self._pooled().send(call, message, False)
             elif loop is None or blocks or loop is self._loop:
                 call.giver = self._thread
-                self._line_of(self._loop).send(call, message, False)
+                self._connection_of(self._loop).send(call, message, False)
             else:
-                self._line_of(loop).send(call, message, True)
+                self._connection_of(loop).send(call, message, True)
         except OSError as error:
             call.failed(self.no_node(error.strerror), has_no_node=True)
 
     def no_node(self, why: str | None = None) -> TryAgain:
         """Record that a call has found the node not ready, and return the error for it."""
         self.has_missed_node = True
-        return TryAgain(f"this server's node is not ready ({self.trouble or why})")
+        return TryAgain(f"this server's node is not ready ({self.why_not_ready or why})")
 
     def _has_room(self) -> bool:
-        return bool(self._pool) or len(self._lines) < POOLED_MAX
+        return bool(self._pool) or len(self._connections) < POOLED_MAX
 
     def _pooled(self) -> WorkerLine:
         """Take an open connection from the pool, or make a new one. Raises OSError."""
         with contextlib.suppress(IndexError):
             while True:
-                line = self._pool.pop()
-                if line.is_open:
-                    return line
-        line = WorkerLine(self._connect(), None, self._pool)
-        self._lines[id(line)] = line
-        return line
+                connection = self._pool.pop()
+                if connection.is_open:
+                    return connection
+        connection = WorkerLine(self._connect(), None, self._pool)
+        self._connections[id(connection)] = connection
+        return connection
 
-    def _line_of(self, loop: asyncio.AbstractEventLoop) -> WorkerLine:
-        line = self._by_loop.get(id(loop))
-        if line is None or not line.is_open:
-            line = self._by_loop[id(loop)] = WorkerLine(self._connect(), loop)
-            line.is_shared = loop is self._loop
-            self._lines[id(line)] = line
-        return line
+    def _connection_of(self, loop: asyncio.AbstractEventLoop) -> WorkerLine:
+        connection = self._by_loop.get(id(loop))
+        if connection is None or not connection.is_open:
+            connection = self._by_loop[id(loop)] = WorkerLine(self._connect(), loop)
+            connection.is_shared = loop is self._loop
+            self._connections[id(connection)] = connection
+        return connection
 
     def _all(self) -> list[WorkerLine]:
         """List the connections, in a way that is safe while other threads add some."""
-        lines = [reference() for reference in self._lines.valuerefs()]
-        return [line for line in lines if line is not None]
+        connections = [reference() for reference in self._connections.valuerefs()]
+        return [connection for connection in connections if connection is not None]
 
     def _sweep(self) -> None:
         """Serve the connections that nobody has read lately, and drop those of closed loops."""
         self._loop.call_later(SWEEP_SECONDS, self._sweep)
-        for line in self._all():
-            if line.calls and not line.was_read:
-                line.flush()
-                line.receive()
-            line.was_read = False
-            if not line.calls and line.loop is not None and line.loop.is_closed():
-                line.close()
-            if not line.is_open:
-                del self._lines[id(line)]
+        for connection in self._all():
+            if connection.calls and not connection.was_read:
+                connection.flush()
+                connection.receive()
+            connection.was_read = False
+            if not connection.calls and connection.loop is not None and connection.loop.is_closed():
+                connection.close()
+            if not connection.is_open:
+                del self._connections[id(connection)]
 
     def descriptors(self) -> list[int]:
         """Return the sockets' descriptors, which a forked child must release."""
-        return [line.fd for line in self._all()]
+        return [connection.fd for connection in self._all()]
 
     def read_all(self) -> None:
         """Flush and read every connection once, in case its usual reader is blocked."""
-        for line in self._all():
-            line.flush()
-            line.receive()
+        for connection in self._all():
+            connection.flush()
+            connection.receive()
 
     def close(self) -> None:
         """End all connections, after reading their last answers."""
         self.read_all()
-        for line in self._all():
-            line.close()
+        for connection in self._all():
+            connection.close()

@@ -24,7 +24,7 @@ POLL_SECONDS: Final = 0.1
 HOLD_SECONDS: Final = 1.5  # the time that a server gets to end after its last worker has exited
 
 
-async def see_off(
+async def prepare_for_exit(
     engine: Engine, worker_pids: Collection[int], hang_up: Callable[[], None]
 ) -> None:
     """Call `hang_up` once the node may be killed. Cancel this if another worker arrives.

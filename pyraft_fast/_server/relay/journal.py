@@ -1,7 +1,7 @@
 """Keeps the clients' mirrors up to date: each gets a copy of the machines, and then every change.
 
     serving thread           relay loop                       client
-    Journal ── changes ────► a Follower for each mirror ────► Mirror
+    Journal ── changes ────► a Subscriber for each mirror ──► Mirror
 
 A machine's state is in *stores*, key-value maps that each have a name, or `title`. The *catalog* is
 the store with the machines' versions. A copy consists of these messages:
@@ -38,7 +38,7 @@ from pyraft_fast.machines._versions import catalog
 
 FRAME_ITEMS_MAX: Final = 1000
 FRAME_BYTES: Final = 1 * MIB  # a frame ends with the item that exceeds this
-AGAIN_SECONDS: Final = 0.1  # the pause after a copy has failed
+RETRY_SECONDS: Final = 0.1  # the pause after a copy has failed
 
 
 def _pieces(rows: Iterator[list[object]]) -> Iterator[list[list[object]]]:
@@ -58,13 +58,13 @@ def _pieces(rows: Iterator[list[object]]) -> Iterator[list[list[object]]]:
 
 
 class Journal:
-    """Collects changes in the serving thread, and passes them to `followers` in `loop`."""
+    """Collects changes in the serving thread, and passes them to `subscribers` in `loop`."""
 
     def __init__(
         self, engine: Engine, machines: Machines, store: Store, loop: asyncio.AbstractEventLoop
     ) -> None:
         self.engine = engine
-        self.followers: set[Follower] = set()
+        self.subscribers: set[Subscriber] = set()
         self._machines = machines
         self.store = store
         self._loop = loop
@@ -90,7 +90,7 @@ class Journal:
         soon(self._loop, self._send, None)
 
     def _add(self, part: StoreView, *update: object) -> None:
-        if self.followers:
+        if self.subscribers:
             if not self._updates:
                 asyncio.get_running_loop().call_soon(self.flush)  # It runs between commands.
             self._updates.append([self.store.version, part.title, *update])
@@ -105,8 +105,8 @@ class Journal:
         updates, self._updates = self._updates, []
         soon(self._loop, self._send, [store.version, store.now_ms, updates])
 
-    def copy(self, follower: Follower) -> None:
-        """Give a follower the machines as they are now. Raises TryAgain during a migration."""
+    def copy(self, subscriber: Subscriber) -> None:
+        """Give a subscriber the machines as they are now. Raises TryAgain during a migration."""
         store, lineages = self.store, self._machines.versions.lineages
         for name, lineage in lineages.items():
             if lineage.entry.converting:
@@ -119,7 +119,9 @@ class Journal:
         self.flush()
 
         stores = [store.databases.enter(MACHINES)]
-        stores += [title for name in lineages for title in catalog.stores_of(store.databases, name)]
+        for name in lineages:
+            stores += catalog.stores_of(store.databases, name)
+
         # Stored values are immutable, so shallow copies fix the state. The slow part, encoding it,
         # happens when the relay loop iterates over `frames`.
         tables = [
@@ -145,18 +147,18 @@ class Journal:
                 yield frame("history", piece)
             yield loaded
 
-        soon(self._loop, follower.restart, frames())
+        soon(self._loop, subscriber.restart, frames())
 
     # In the relay loop
 
     def _send(self, updates: Sequence[object] | None) -> None:
         """Queue updates for every client. None means that all need a new copy."""
         data = None if updates is None else frame("updates", *updates)
-        for follower in self.followers:
-            follower.add(data)
+        for subscriber in self.subscribers:
+            subscriber.add(data)
 
 
-class Follower:
+class Subscriber:
     """Sends copies and changes to one client, as fast as that reads them. Relay loop only."""
 
     def __init__(self, journal: Journal, channel: Channel) -> None:
@@ -167,13 +169,13 @@ class Follower:
         self._updates: list[bytes] = []
         self._updates_bytes = 0
         self._syncs: list[int] = []  # requests to answer after the updates
-        self._news = asyncio.Event()
-        journal.followers.add(self)
+        self._has_work = asyncio.Event()
+        journal.subscribers.add(self)
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
         """Stop sending, because the client is gone."""
-        self._journal.followers.discard(self)
+        self._journal.subscribers.discard(self)
         self._task.cancel()
 
     def restart(self, copy: Iterator[bytes]) -> None:
@@ -184,11 +186,13 @@ class Follower:
     def add(self, updates: bytes | None) -> None:
         """Queue updates, or None if the client needs a new copy."""
         if updates is None or self._updates_bytes > FEED_BYTES_MAX:
-            self._is_current, self._updates, self._updates_bytes = False, [], 0
+            self._is_current = False
+            self._updates = []
+            self._updates_bytes = 0
         elif self._is_current:
             self._updates.append(updates)
             self._updates_bytes += len(updates)
-        self._news.set()
+        self._has_work.set()
 
     def sync(self, number: int) -> None:
         """Answer a request once the client has everything that was acknowledged before it."""
@@ -198,7 +202,7 @@ class Follower:
                 self._channel.send(answer_frame(number, done.value))
             else:
                 self._syncs.append(number)
-                self._news.set()
+                self._has_work.set()
 
         # As a read, the flush waits until the node is current. Its updates reach the relay loop
         # before `queue` does, so the answer follows them.
@@ -208,7 +212,7 @@ class Follower:
     async def _run(self) -> None:
         """Keep sending what is due, in this order: a copy, updates, and the answers to `sync`."""
         while True:
-            self._news.clear()
+            self._has_work.clear()
             error = None
             if not self._is_current:
                 try:
@@ -218,8 +222,11 @@ class Follower:
                     error = refusal
 
             # Take all three at once. Anything that arrives while we send belongs to the next round.
-            copy, updates, syncs = self._copy, self._updates, self._syncs
-            self._copy, self._updates, self._syncs, self._updates_bytes = iter(()), [], [], 0
+            copy, self._copy = self._copy, iter(())
+            updates, self._updates = self._updates, []
+            syncs, self._syncs = self._syncs, []
+            self._updates_bytes = 0
+
             for data in copy:
                 self._channel.send(data)
                 await asyncio.sleep(0)  # A large copy must not hold up the relay loop.
@@ -228,4 +235,7 @@ class Follower:
                 self._channel.send(data)
             await self._channel.has_space.wait()
 
-            await (self._news.wait() if error is None else asyncio.sleep(AGAIN_SECONDS))
+            if error is None:
+                await self._has_work.wait()
+            else:
+                await asyncio.sleep(RETRY_SECONDS)

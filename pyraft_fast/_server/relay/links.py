@@ -65,8 +65,10 @@ class OwnerLink(Channel):
         self.closed = Future(("owner",))
         self.on_status = on_status
         self.on_admission = on_admission
-        self.on_begin, self.on_items = mirror.begin, mirror.add_items
-        self.on_history, self.on_loaded = mirror.add_history, mirror.finish
+        self.on_begin = mirror.begin
+        self.on_items = mirror.add_items
+        self.on_history = mirror.add_history
+        self.on_loaded = mirror.finish
         self.on_updates = mirror.update
         self._mirror = mirror
         self._numbers = count()
@@ -76,7 +78,7 @@ class OwnerLink(Channel):
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
         self.is_leaving = True
-        self._mirror.void()
+        self._mirror.invalidate()
         requests, self._requests = self._requests, {}
         for request in requests.values():
             request.set(TryAgain("the process with the node ended before it answered"))

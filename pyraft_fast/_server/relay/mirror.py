@@ -41,7 +41,7 @@ class Mirror:
 
     def begin(self, agreement: bytes, version: int, now_ms: int) -> None:
         """Drop the old copy, and adopt the owner's rules, position in the log, and time."""
-        self.void()
+        self.invalidate()
         store = self._store
         for lineage in self._machines.versions.lineages.values():
             lineage.stop_views()
@@ -51,7 +51,9 @@ class Mirror:
         store.agreed = store.background_jobs.wake = None
         store.clear()
         store.agree(read_agreement(agreement))
-        store.version, store.now_ms, self._history = version, now_ms, []
+        store.version = version
+        store.now_ms = now_ms
+        self._history = []
 
     def add_items(self, title: str, items: list[list[Any]]) -> None:
         """Load a piece of a store."""
@@ -109,7 +111,7 @@ class Mirror:
             if not (woken.done() or touched.isdisjoint(wait.keys)):
                 woken.set_result(None)
 
-    def void(self) -> None:
+    def invalidate(self) -> None:
         """Mark the copy as out of date, and wake all waiting reads so that they notice."""
         self.is_loaded = False
         for woken in self._waits:

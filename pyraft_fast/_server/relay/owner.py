@@ -22,10 +22,10 @@ from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp
 from pyraft_fast._server.relay.dedicated import Request
 from pyraft_fast._server.relay.family import is_trusted
-from pyraft_fast._server.relay.farewell import see_off
-from pyraft_fast._server.relay.journal import Follower, Journal
+from pyraft_fast._server.relay.farewell import prepare_for_exit
+from pyraft_fast._server.relay.journal import Journal, Subscriber
 from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL
-from pyraft_fast._server.relay.succession import Standing, Succession, Worker
+from pyraft_fast._server.relay.succession import ReleaseAge, Succession, Worker
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 
@@ -173,7 +173,7 @@ class Owner:
 
         # This was the last worker, so the server may end, and this process be killed with it.
         self._end_farewell()
-        farewell = see_off(self.engine, self._exiting_pids, client.hang_up)
+        farewell = prepare_for_exit(self.engine, self._exiting_pids, client.hang_up)
         self._farewell = client.loop.create_task(farewell)
         self._farewell.add_done_callback(lambda _: client.hang_up())
 
@@ -217,9 +217,9 @@ class ClientChannel(Channel):
     def __init__(self, owner: Owner) -> None:
         super().__init__()
         self._owner = owner
-        self._follower: Follower | None = None
+        self._subscriber: Subscriber | None = None
         self.started_at = 0.0  # by its `CodeStamp`
-        self._is_held = False  # it has newer code, so it must wait for the next owner
+        self._is_refused = False  # it has newer code, so it must wait for the next owner
         self.pid = 0
         self.worker: Worker | None = None  # set for the workers of a dedicated node
         self.is_done = False  # it has said goodbye
@@ -245,8 +245,8 @@ class ClientChannel(Channel):
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
         self._owner.clients.discard(self)
-        if self._follower is not None:
-            self._follower.close()
+        if self._subscriber is not None:
+            self._subscriber.close()
         self._owner.note_reload()
         self._owner.resign_if_unused()
 
@@ -257,19 +257,19 @@ class ClientChannel(Channel):
             self.announce_leave()
         else:
             decoded = Request.decode(request) if request else None
-            self._is_held = not owner.admit(self, CodeStamp(files, taken_at), decoded)
+            self._is_refused = not owner.admit(self, CodeStamp(files, taken_at), decoded)
         if request:
-            self.send(frame("admission", not self._is_held and not owner.is_leaving))
+            self.send(frame("admission", not self._is_refused and not owner.is_leaving))
         owner.report()
 
     def on_waiting(self) -> None:
         if self.worker is not None and self.worker.change:
-            self.worker.standing = Standing.WAITING
+            self.worker.release_age = ReleaseAge.WAITING
             self._owner.note_reload()
 
     def on_superseded(self) -> None:
         if self.worker is not None and not self.worker.change:
-            self.worker.standing = Standing.OLDER
+            self.worker.release_age = ReleaseAge.OLDER
             self._owner.note_reload()
 
     def on_catch_up(self, number: int) -> None:
@@ -278,14 +278,14 @@ class ClientChannel(Channel):
         def answer(done: Future) -> None:
             soon(self.loop, self.send, answer_frame(number, done.value))
 
-        if self._is_held and not self._owner.is_leaving:
+        if self._is_refused and not self._owner.is_leaving:
             self.send(answer_frame(number, TryAgain(REPLACING)))
         else:
             self._owner.engine.catch_up_here().add_done_callback(answer)
 
     def on_sync(self, number: int) -> None:
-        self._follower = self._follower or Follower(self._owner.journal, self)
-        self._follower.sync(number)
+        self._subscriber = self._subscriber or Subscriber(self._owner.journal, self)
+        self._subscriber.sync(number)
 
     def on_goodbye(self) -> None:
         self.is_done = True

@@ -1,7 +1,7 @@
 """Stands in for the engine in a client, so that the program can use its node as if it ran there.
 
-Commands go straight to the owner's serving loop (`_calling.worker_lines`). This module only lets
-them through once that node is ready, and stops them when the owner is gone.
+Commands go straight to the owner's serving loop (`_calling.worker_lines`). This module only
+lets them through once that node is ready, and stops them when the owner is gone.
 
 The reads behind `node.until` and `node.changes` run here, as tasks of the relay loop. They use the
 current *link* (see `links`), which leads to the mirror, or to our own node after a takeover. A
@@ -36,7 +36,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
 SYNC_SECONDS: Final = 60.0  # the interval at which a mirror in use is synced
-FAREWELL_SECONDS_MAX: Final = 0.5  # for each of the two waits in `close`
+DRAIN_SECONDS_MAX: Final = 0.5  # for each of the two waits in `close`
 SUCCESSOR_SECONDS_MAX: Final = 60.0
 POLL_SECONDS: Final = 0.01
 
@@ -58,7 +58,7 @@ class RemoteNode:
         self.has_status = threading.Event()
         self.is_established = False  # this server's node is past its first start
         self._is_admitted = False  # the owner has accepted this worker's release
-        self._was_held = False  # an owner has told us to wait for the next one
+        self._was_refused = False  # an owner has told us to wait for the next one
         self.mirror = Mirror(machines, store)
         self.lines = WorkerLines(connect)
         self._store = store
@@ -66,8 +66,8 @@ class RemoteNode:
         self._loop = asyncio.get_running_loop()
         self._ident = threading.get_ident()  # of the loop's thread
         self._link: Link | None = None  # None until the node is ready
-        self._keeping: asyncio.Task[None] | None = None
-        self._is_following = False  # the program has used the mirror
+        self._link_task: asyncio.Task[None] | None = None
+        self._uses_mirror = False  # the program has used the mirror
         self._is_closed = False
         self._tasks: dict[Future, asyncio.Task[None] | None] = {}
 
@@ -91,7 +91,7 @@ class RemoteNode:
     def read(self, name: str, function: Callable[[], object]) -> PendingRead:
         """Run a function as a read in the relay loop, and return the future of its result."""
         pending = PendingRead(name)
-        self._is_following = True
+        self._uses_mirror = True
         self._begin(pending, partial(self._read, pending, name, function, time.monotonic()))
 
         def leave() -> None:
@@ -102,7 +102,7 @@ class RemoteNode:
 
     def cluster(self) -> int:
         """The cluster's id, or 0 until the mirror is loaded. Asking starts the mirror."""
-        if not self._is_following:
+        if not self._uses_mirror:
             self.read("follow", lambda: None)
         return self.mirror.cluster
 
@@ -115,7 +115,7 @@ class RemoteNode:
                 time.sleep(POLL_SECONDS)
 
         wait(lambda: self._is_admitted, SUCCESSOR_SECONDS_MAX)
-        if self._was_held:
+        if self._was_refused:
             wait(lambda: self._link is not None, TAKEOVER_SECONDS_MAX)
 
     def _begin(self, answer: Future, work: Callable[[], Awaitable[Any]]) -> None:
@@ -123,7 +123,8 @@ class RemoteNode:
         if len(self._tasks) >= CALLS_MAX:
             answer.set(too_many_calls())
             return
-        self._tasks[answer], answer.giver = None, self._ident
+        self._tasks[answer] = None
+        answer.giver = self._ident
         if self._is_closed or not soon(self._loop, self._launch, answer, work):
             self._tasks.pop(answer, None)
             answer.set(TryAgain(NOT_RUNNING))
@@ -149,11 +150,11 @@ class RemoteNode:
         answer.add_done_callback(end)
 
     async def _read(
-        self, pending: PendingRead, name: str, function: Callable[[], object], born: float
+        self, pending: PendingRead, name: str, function: Callable[[], object], began_at: float
     ) -> object:
         """Run a read on the current link, and retry it if the node moves.
 
-        If the function waits with a time limit, that counts from `born`, even across a takeover.
+        The time limit of a waiting function counts from `began_at`, even across a takeover.
         """
         timer: asyncio.TimerHandle | None = None
         has_waited = False
@@ -161,7 +162,7 @@ class RemoteNode:
         def on_wait(wait: Wait) -> None:
             nonlocal timer, has_waited
             if not has_waited and wait.seconds is not None:
-                left = born + wait.seconds - time.monotonic()
+                left = began_at + wait.seconds - time.monotonic()
                 timer = self._loop.call_later(max(0.0, left), pending.set, wait.otherwise)
             has_waited = True
 
@@ -195,14 +196,15 @@ class RemoteNode:
 
         If the node is in this process, `on_ready` then switches the calls to its engine.
         """
-        if self._keeping is not None:
-            self._keeping.cancel()
+        if self._link_task is not None:
+            self._link_task.cancel()
         self._link = None
         if link is None:
-            self.status, self.lines.trouble = {}, "its process has ended"
+            self.status = {}
+            self.lines.why_not_ready = "its process has ended"
             self.lines.close()
         else:
-            self._keeping = self._loop.create_task(self._keep(link, on_ready))
+            self._link_task = self._loop.create_task(self._activate(link, on_ready))
 
     def report(self, status: dict[str, Any]) -> None:
         """Take the owner's status."""
@@ -217,12 +219,12 @@ class RemoteNode:
         """Take the owner's answer to our hello."""
         self._is_admitted = is_admitted
         if not is_admitted:
-            self._was_held = True
+            self._was_refused = True
 
-    async def _keep(self, link: Link, on_ready: Callable[[], None] | None) -> None:
+    async def _activate(self, link: Link, on_ready: Callable[[], None] | None) -> None:
         """Wait until a link's node is ready, start to use it, and then keep the mirror in sync."""
         while isinstance(error := await value_of(link.catch_up()), BaseException):
-            self.lines.trouble = str(error).partition(";")[0]
+            self.lines.why_not_ready = str(error).partition(";")[0]
             await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)
 
         # An owner that is leaving may have older code, on which this worker's calls must not run.
@@ -233,12 +235,12 @@ class RemoteNode:
         if on_ready is not None:
             on_ready()
             return
-        self.lines.trouble = None
+        self.lines.why_not_ready = None
 
         # A new owner sends nothing to the mirror until we ask. Readers of `node.changes` only wait
         # for changes, so we ask for them.
         while isinstance(link, OwnerLink):
-            if self._is_following:
+            if self._uses_mirror:
                 link.sync()
             await asyncio.sleep(SYNC_SECONDS)
 
@@ -248,16 +250,16 @@ class RemoteNode:
         for answer in list(self._tasks):
             answer.set(TryAgain(NOT_RUNNING))
 
-        if self.lines.trouble is None:
+        if self.lines.why_not_ready is None:
             with contextlib.suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(self._answered(), FAREWELL_SECONDS_MAX)
+                await asyncio.wait_for(self._drain(), DRAIN_SECONDS_MAX)
             for words in farewells(self._sender.sessions.close()):
                 self.submit(words, 0, False)
             with contextlib.suppress(asyncio.TimeoutError):  # sessions also expire on their own
-                await asyncio.wait_for(self._answered(), FAREWELL_SECONDS_MAX)
+                await asyncio.wait_for(self._drain(), DRAIN_SECONDS_MAX)
         self.use(None)
 
-    async def _answered(self) -> None:
+    async def _drain(self) -> None:
         """Wait until the only open calls are blocking commands."""
         while not all(call.operation.kind.waits for call in list(self._sender.calls)):
             self.lines.read_all()  # their own loops may be waiting for this shutdown

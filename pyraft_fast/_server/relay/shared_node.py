@@ -41,7 +41,7 @@ from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine, RemoteEngine
 from pyraft_fast._server.process.service import WorkerPort
 from pyraft_fast._server.relay import family, rendezvous
-from pyraft_fast._server.relay.channel import Channel, frame
+from pyraft_fast._server.relay.channel import frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp, stamp_code
 from pyraft_fast._server.relay.dedicated import Interpreter, Launch, Request
 from pyraft_fast._server.relay.journal import Journal
@@ -134,7 +134,7 @@ class SharedNode:
         if assignment is None:
             pin_folder(node, node.engine.settings, self._server_pid)
         self._folder = node.engine.settings.folder
-        self._forsaken: list[object] = []  # the state from before a fork
+        self._inherited: list[object] = []  # the state from before a fork
         self._is_child = False
         self._has_started = has_started
         self.has_ended_for_all = False  # the owner has told us that no process may take over
@@ -166,12 +166,12 @@ class SharedNode:
         return self._assignment is None and os.getpid() != self._server_pid
 
     @property
-    def _joining(self) -> threading.Lock:
+    def _role_lock(self) -> threading.Lock:
         """The lock that is held during a takeover or a handover, or while a forked child connects.
 
         It is made on first use, because gunicorn's workers switch to gevent only after the fork.
         """
-        return self._locks.setdefault("joining", threading.Lock())
+        return self._locks.setdefault("role", threading.Lock())
 
     # Starting
 
@@ -187,7 +187,7 @@ class SharedNode:
         if self._assignment is not None:
             self._lock_fd = self._assignment.lock_fd
             self._start_loop()
-            self._own(self._assignment.is_takeover)
+            self._become_owner(self._assignment.is_takeover)
             self._assignment.on_listening()
             return True
 
@@ -204,10 +204,10 @@ class SharedNode:
             )
 
         startup.make_folder(self._folder)
-        connection = self._find_at_start()
+        connection = self._lock_or_connect_at_start()
         self._start_loop()
         if connection is None:
-            connection = self._place_node(is_takeover=False)
+            connection = self._launch_or_own(is_takeover=False)
         if not self.is_relay_client:
             return True
 
@@ -238,7 +238,7 @@ class SharedNode:
     def _start_loop(self) -> None:
         self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
 
-    def _place_node(self, is_takeover: bool) -> socket.socket | None:
+    def _launch_or_own(self, is_takeover: bool) -> socket.socket | None:
         """With the lock in hand, start a dedicated process, or else become the owner.
 
         Returns the connection to that process, if there is one. Raises StartError and ConfigError.
@@ -257,14 +257,14 @@ class SharedNode:
                     f"{error}. Set the node up in a module, and name it or a function that makes "
                     'it with --dedicated-from MODULE:NAME (in code: dedicated_from="MODULE:NAME")'
                 )
-        self._own(is_takeover)
+        self._become_owner(is_takeover)
         return None
 
     def _is_superseded(self) -> bool:
         """Whether the files on disk belong to a newer release than this worker has imported."""
         return self._release.is_superseded or self._is_newer(stamp_code())
 
-    def _find(self) -> socket.socket | None:
+    def _lock_or_connect(self) -> socket.socket | None:
         """Connect to the owner, or lock the folder and return None.
 
         Raises StartError if neither is possible now, and TimeoutError if the owner is busy.
@@ -282,8 +282,8 @@ class SharedNode:
             return connection
         return None
 
-    def _find_at_start(self) -> socket.socket | None:
-        """Retry `_find` until it succeeds, and return its result. Raises StartError.
+    def _lock_or_connect_at_start(self) -> socket.socket | None:
+        """Retry `_lock_or_connect` until it succeeds, and return its result. Raises StartError.
 
         The lock's holder may be about to listen or to exit, so it gets LOCK_SECONDS. That time
         starts anew while the owner is too busy to greet us, or is a dedicated process whose server
@@ -293,7 +293,7 @@ class SharedNode:
         until = began + LOCK_SECONDS
         while True:
             try:
-                connection = self._find()
+                connection = self._lock_or_connect()
             except StartError as error:
                 is_stopping = self._is_dedicated and isinstance(error, rendezvous.Orphaned)
                 if is_stopping and time.monotonic() < began + BUSY_SECONDS_MAX:
@@ -316,7 +316,7 @@ class SharedNode:
                 until = time.monotonic() + LOCK_SECONDS
             time.sleep(LOCK_POLL_SECONDS)
 
-    def _own(self, is_takeover: bool) -> None:
+    def _become_owner(self, is_takeover: bool) -> None:
         """Open both sockets, and serve clients. The caller holds the lock, and starts the node."""
         node, engine = self._node, self._engine
 
@@ -352,7 +352,7 @@ class SharedNode:
                 succession=None if assignment is None else assignment.succession,
             )
 
-        self._run(serve)
+        self._run_in_loop(serve)
         if assignment is None:
             self._start_standby(self._hand_over, self._is_outdated)
 
@@ -370,21 +370,21 @@ class SharedNode:
         def hold_calls() -> None:
             if self._local is not None:
                 self._local.is_leaving = True
-            self._run(self._use_remote().use, None)
+            self._run_in_loop(self._use_remote().use, None)
 
         if not is_outdated.get(None):
             return
         self._has_started.wait()
-        with self._joining:
+        with self._role_lock:
             if self._is_ending.is_set():
                 return
             self._node.log_info(f"process {os.getpid()} leaves the node to one with newer code")
             self._stop_serving(hold_calls)
-            self._disown(None)
+            self._release_ownership(None)
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
             self._become_client(None)
 
-    def _disown(self, ended: tuple[int, str] | None) -> None:
+    def _release_ownership(self, ended: tuple[int, str] | None) -> None:
         """Disconnect the clients and release the lock, after the node has stopped."""
         if self._listener is not None:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
@@ -393,13 +393,13 @@ class SharedNode:
             self._engine.worker_port.listener.close()
             self._engine.worker_port = None
         if self._owner is not None:
-            self._run(self._owner.close, ended)
+            self._run_in_loop(self._owner.close, ended)
         self._node.machines.feed.listener = self._engine.lock = None
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
         self._listener, self._owner, self._lock_fd = None, None, -1
 
-    def _run(self, function: Callable[..., object], *given: object) -> Any:
+    def _run_in_loop(self, function: Callable[..., object], *given: object) -> Any:
         """Call a function or a coroutine function in the loop, and wait for its result."""
         done = Future((function.__name__,))
 
@@ -478,7 +478,7 @@ class SharedNode:
             connect = partial(rendezvous.connect_for_calls, self._folder, node.nid)
             return RemoteNode(node.store, node.machines, self._sender, connect)
 
-        remote = self._remote = self._remote or self._run(make)
+        remote = self._remote = self._remote or self._run_in_loop(make)
         self._engine.remote = lambda: remote
         return remote
 
@@ -499,15 +499,15 @@ class SharedNode:
                 continue
 
             try:
-                connection = self._find()
+                connection = self._lock_or_connect()
             except (StartError, TimeoutError) as error:
-                remote.lines.trouble = str(error).partition(";")[0]
+                remote.lines.why_not_ready = str(error).partition(";")[0]
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
 
             # Without an error and without a connection, we have won the lock.
             if connection is None:
-                with self._joining:
+                with self._role_lock:
                     if not self._is_ending.is_set():
                         connection = self._take_over(remote)
                 if connection is None:
@@ -541,12 +541,12 @@ class SharedNode:
         pid = peer_of(connection)[0]
         self._node.log_info(f"process {os.getpid()} works through the node in process {pid}")
         connection.setblocking(False)
-        link = self._run(connect)
+        link = self._run_in_loop(connect)
 
         ended = link.closed.get()
         if link.is_outdated:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
-        self._run(remote.use, None)
+        self._run_in_loop(remote.use, None)
 
         if ended is not None:
             self._is_ending.set()
@@ -573,7 +573,7 @@ class SharedNode:
         for left in reversed(range(STARTS_MAX)):
             try:
                 if not is_owner:
-                    connection = self._place_node(is_takeover=True)
+                    connection = self._launch_or_own(is_takeover=True)
                     if self.is_relay_client:
                         return connection
                     is_owner = True
@@ -587,10 +587,10 @@ class SharedNode:
 
         # Reads that were waiting on the mirror go on with our own node.
         self._local = LocalLink(self._engine)
-        self._run(remote.use, self._local, self._step_aside)
+        self._run_in_loop(remote.use, self._local, self._use_own_engine)
         return None
 
-    def _step_aside(self) -> None:
+    def _use_own_engine(self) -> None:
         """Send new calls straight to our own engine, whose node is now ready."""
         if self._local is not None and not self._local.is_leaving:
             self._engine.remote = None
@@ -618,27 +618,27 @@ class SharedNode:
     def stop_takeover(self) -> None:
         """Allow no further takeover, and wait for one that has begun. Abort its loading of data."""
         self._is_ending.set()
-        while not self._joining.acquire(timeout=PAUSE_SECONDS):
+        while not self._role_lock.acquire(timeout=PAUSE_SECONDS):
             if self._engine.is_starting:
                 self._engine.stop()
-        self._joining.release()
+        self._role_lock.release()
 
     def withdraw(self) -> None:
         """Stop being a client, and announce that the node stops if it runs here."""
         self.stop_takeover()
         if self._remote is not None:
-            self._run(self._remote.close)
-            self._run(self._disconnect)
+            self._run_in_loop(self._remote.close)
+            self._run_in_loop(self._disconnect)
         self._is_outdated.set(False)
         if self._standby is not None:
             wait_for_thread(self._standby)
         if self._owner is not None:
-            self._run(self._owner.leave)
+            self._run_in_loop(self._owner.leave)
 
     def close(self, ended: tuple[int, str] | None) -> None:
         """Release everything, after the node has stopped. See `Owner.close` for `ended`."""
         self._is_outdated.set(False)
-        self._disown(ended)
+        self._release_ownership(ended)
         self._engine.remote = None
         if self._thread is not None:
             self._thread.stop()
@@ -653,14 +653,11 @@ class SharedNode:
             return
 
         # Our copies would keep the folder locked and the connections open after the parent's death.
-        channels: Sequence[Channel | None] = [self._link, *getattr(self._owner, "clients", ())]
-        fds = [channel.fd for channel in channels if channel is not None]
-        fds += [] if self._listener is None else [self._listener.fileno()]
-        fds += [] if self._remote is None else self._remote.lines.descriptors()
+        fds = self._socket_descriptors()
         if self._engine.worker_port is not None:
             self._engine.worker_port.listener.close()
             self._engine.worker_port = None
-        forks.release([fd for fd in fds if fd >= 0])
+        forks.release(fds)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
 
@@ -668,14 +665,27 @@ class SharedNode:
             self._thread.loop.set_exception_handler(lambda *_: None)  # its tasks never finish
 
         # The parent's loop and transports must never be finalized here, so keep references to them.
-        self._forsaken.append(dict(vars(self)))
+        self._inherited.append(dict(vars(self)))
         self._reset()
         self._is_child = True
         self._engine.remote = self._join_as_child
 
+    def _socket_descriptors(self) -> list[int]:
+        """List the open control sockets, and a client's connections for calls."""
+        fds = []
+        if self._link is not None:
+            fds.append(self._link.fd)
+        if self._owner is not None:
+            fds += [client.fd for client in self._owner.clients]
+        if self._listener is not None:
+            fds.append(self._listener.fileno())
+        if self._remote is not None:
+            fds += self._remote.lines.descriptors()
+        return [fd for fd in fds if fd >= 0]
+
     def _join_as_child(self) -> RemoteEngine | None:
         """Make a forked child a client. The engine calls this at the child's first call."""
-        with self._joining:
+        with self._role_lock:
             if self._remote is None and not self._is_ending.is_set():
                 self._start_loop()
                 self._become_client(None).has_status.wait(rendezvous.GREETING_SECONDS)

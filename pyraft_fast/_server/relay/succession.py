@@ -45,7 +45,7 @@ ALONE_SECONDS_MIN: Final = 10.0
 OVERLAP_SECONDS_MAX: Final = 60.0
 
 
-class Standing(enum.Enum):
+class ReleaseAge(enum.Enum):
     """A worker's release, compared with that of this process."""
 
     OLDER = enum.auto()
@@ -59,7 +59,7 @@ class Worker:
     """A connected worker. `change` says what is new in its release, if anything."""
 
     request: Request | None
-    standing: Standing
+    release_age: ReleaseAge
     change: str
     joined_at: float
 
@@ -92,31 +92,32 @@ class Succession:
             change = self._changed_directory(request) or self._changed_variable(request)
 
         if request is not None and code.taken_at > self._youngest_at:
-            self.is_superseded, self._youngest_at = bool(change), code.taken_at
+            self.is_superseded = bool(change)
+            self._youngest_at = code.taken_at
 
         if not change and request is not None:
             self._has_met_launcher |= request.worker_pid == self._own.worker_pid
             if self._worker_variables:
                 self._workers[request.worker_pid] = request
         return Worker(
-            request, Standing.NEWER if change else Standing.SAME, change, time.monotonic()
+            request, ReleaseAge.NEWER if change else ReleaseAge.SAME, change, time.monotonic()
         )
 
     def follow(self, workers: Sequence[Worker]) -> None:
         """Begin or call off a replacement. Call this regularly, and when the workers change."""
-        standings = {worker.standing for worker in workers}
+        ages = {worker.release_age for worker in workers}
         newer = [worker for worker in workers if worker.change]
         if newer:
             newest = max(newer, key=lambda worker: worker.joined_at)
             is_overdue = time.monotonic() > newest.joined_at + OVERLAP_SECONDS_MAX
-            if Standing.WAITING in standings or Standing.SAME not in standings or is_overdue:
+            if ReleaseAge.WAITING in ages or ReleaseAge.SAME not in ages or is_overdue:
                 self._is_for_newer_worker = True
                 self._replace(newest.change, newest.request)
-        elif Standing.SAME in standings and self._is_for_newer_worker:
+        elif ReleaseAge.SAME in ages and self._is_for_newer_worker:
             # The newer workers have gone, and ours are still here: the reload was given up.
             self._is_for_newer_worker = False
             self.is_due.clear()
-        elif standings == {Standing.OLDER} and not self.is_due.is_set():
+        elif ages == {ReleaseAge.OLDER} and not self.is_due.is_set():
             # Right after our start, old workers may just have reconnected faster than the new one.
             is_expected = not self._has_met_launcher and is_running(self._own.worker_pid)
             if not is_expected:

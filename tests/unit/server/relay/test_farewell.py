@@ -20,11 +20,11 @@ def test_handlers_are_held_until_the_slowest_worker_has_exited(monkeypatch):
     async def sleep(seconds):
         clock.now += seconds
 
-    async def see_off():
+    async def prepare_for_exit():
         asyncio.get_running_loop().time = lambda: clock.now
-        await farewell.see_off(engine, [*exits_at], lambda: None)
+        await farewell.prepare_for_exit(engine, [*exits_at], lambda: None)
 
     monkeypatch.setattr(farewell, "asyncio", SimpleNamespace(**{**vars(asyncio), "sleep": sleep}))
     monkeypatch.setattr(farewell, "is_running", lambda pid: clock.now < exits_at[pid])
-    asyncio.run(see_off())
+    asyncio.run(prepare_for_exit())
     assert holds[True] == 0 and 601 < holds[False] < 602
