@@ -1,4 +1,18 @@
-"""Maps error replies to exception classes: ours, or the program's own."""
+"""Rebuilds an exception from an error reply, so that `except KeyError` works across processes.
+
+A reply is one line that begins with a code word. That usually selects the class:
+
+    TRYAGAIN ...    our TryAgain
+    SOLDOUT ...     the program's subclass of RaftException with `code = "SOLDOUT"`
+    ERR ...         CommandError, unless the text says that the program's code has raised
+
+If the program has raised, say, a KeyError, `errors.blend` makes an exception that is both a
+KeyError and our HandlerError, so the caller may catch either. A reply for a Python caller may also
+carry *details*: the exception's classes, arguments, attributes and traceback.
+
+Replies come from the network. So we use only classes that are already imported, and do not call
+their `__init__`.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +58,7 @@ OURS: Final = _ours()
 
 
 def failures_with(own: Iterable[type[Exception]]) -> Failures:
-    """Our classes and the given ones. Raises ConfigError if one reuses a code of ours."""
+    """Return a table of our classes and the program's. Raises ConfigError if one is unusable."""
     failures: dict[str, type[Exception]] = dict(OURS)
     for given in own:
         if not (isinstance(given, type) and issubclass(given, Exception)):
@@ -74,33 +88,49 @@ def failure_of(
     refusal = read_refusal(reply)
     if refusal is not None:
         return refusal
-    failed_as = HandlerError if is_own_program else HandlerFailed
+
     reply, details = read_details(reply, partial(unpack_object, script=module))
     message = str(reply)[len(reply.code) + 1 :]
+
+    # The code word gives one class. The details may name those of the original exception.
     kind: Any = known.get(reply.code) or _find_class(reply.code, module)
-    kinds = [] if details is None else _classes(details.classes, known, module)
-    if kind is None and is_own_program:  # the module of an earlier version may have the same code
-        kind = next((one for one in kinds if getattr(one, "code", "") == reply.code), None)
+    originals = [] if details is None else _classes(details.classes, known, module)
+    if kind is None and is_own_program:
+        # The code is ambiguous if the program keeps an earlier version's copy of the class.
+        kind = next((one for one in originals if getattr(one, "code", "") == reply.code), None)
     if kind is None:
         return ReplyError(str(reply))
-    failed = read_failure(message) if kind is CommandError else None
-    if failed is not None and details is None:  # only the name of the class is known
-        name, text = failed
-        kinds = _classes([("builtins", name)], known, module)
-        error = blend(failed_as, message, kinds, [text], text)
-    elif details is not None and failed is not None:
-        text = failed[1] if details.text is None else details.text
-        error = blend(failed_as, message, kinds, details.args, text)
-    elif details is not None and kinds and not issubclass(kind, kinds[0]) and kind.code in OURS:
-        error = blend(kind, message, kinds, details.args)  # the program's, with a code of ours
+
+    raised = read_failure(message) if kind is CommandError else None
+    is_other_class = bool(originals) and not issubclass(kind, originals[0])
+    if raised is not None:
+        # The program has raised an ordinary exception. Without details, we know only its name.
+        name, text = raised
+        base = HandlerError if is_own_program else HandlerFailed
+        if details is None:
+            originals = _classes([("builtins", name)], known, module)
+            error = blend(base, message, originals, [text], text)
+        else:
+            text = text if details.text is None else details.text
+            error = blend(base, message, originals, details.args, text)
+    elif details is not None and is_other_class and kind.code in OURS:
+        # The program has raised a class of its own, which uses one of our codes.
+        error = blend(kind, message, originals, details.args)
     else:
-        if kind.__str__ is not RaftException.__str__:  # it may need attributes that were not sent
-            kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
-        error = kind.__new__(kind, message)  # skip `__init__`, which may take other arguments
+        error = _instantiate(kind, message)
+
     if details is not None:
         _restore(error, details)
     add_origin(error)
     return error
+
+
+def _instantiate(kind: type[RaftException], message: str) -> RaftException:
+    """Make an exception without calling its `__init__`, which may take other arguments."""
+    if kind.__str__ is not RaftException.__str__:
+        # The class's own `__str__` may need attributes that were not sent.
+        kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
+    return kind.__new__(kind, message)
 
 
 def _restore(error: RaftException, details: Details) -> None:
@@ -137,6 +167,8 @@ def _lookup(module: str, name: str) -> type | None:
 def _find_class(code: str, module: str) -> type[RaftException] | None:
     """The imported class that declares this code. If there are several, the one in `module`."""
     found = {cls for cls in subclasses_of(RaftException) if vars(cls).get("code") == code}
+
+    # A program may use the codes ASK and MOVED for its own errors, and then its class wins.
     if len(found) > 1:
         found -= {errors.Ask, errors.Moved}
     if len(found) > 1:

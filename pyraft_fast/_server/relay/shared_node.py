@@ -1,16 +1,20 @@
-"""The state of a shared node in one process: as a client, as the owner, or each in turn.
+"""Takes one process through its roles for a shared node: client, owner, or each in turn.
 
-Two threads do the work. One runs an event loop for the sockets. In a client, the other waits for
-the owner to end, and then races the other clients for the folder's lock.
+    enter ─┬─ wins the lock ───► owner ── a client has newer code: `_hand_over` ──► client
+           └─ finds an owner ──► client ── wins the lock later: `_take_over` ─────► owner
 
-When a client has newer code, as after a reload, the owner's second thread stops the node and makes
-the process a client. An old worker may live on for long, for example while it serves a stream.
+The standby thread makes both changes. In a client, it waits for the owner to end, and then races
+the other clients for the lock. In an owner, it waits for a client with newer code. We cannot just
+let the reload end the old owner, since that may live on for long, as when it serves a stream.
 
 With `dedicated`, the process that wins the lock starts a new interpreter as the owner, and remains
 a client. If that cannot import the node in this worker's release, the worker runs the node itself.
 
 A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
+
+`_node.lifecycle` calls `enter` to start. To stop, it calls `stop_takeover`, then `withdraw` before
+it stops the engine, and `close` afterwards.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine, RemoteEngine
 from pyraft_fast._server.process.service import WorkerPort
 from pyraft_fast._server.relay import family, rendezvous
-from pyraft_fast._server.relay.channel import Channel, frame
+from pyraft_fast._server.relay.channel import frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp, stamp_code
 from pyraft_fast._server.relay.dedicated import Interpreter, Launch, Request
 from pyraft_fast._server.relay.journal import Journal
@@ -60,11 +64,11 @@ from pyraft_fast.errors import ConfigError, RaftException, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 
-BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
-GOODBYE_SECONDS_MAX: Final = 30.0  # that a process waits for a dedicated node to hang up
+BUSY_SECONDS_MAX: Final = 30.0  # how long a starting process waits for the owner's greeting
+GOODBYE_SECONDS_MAX: Final = 30.0  # how long a process waits for a dedicated node to hang up
 PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about to stop
-OUTDATED_SECONDS: Final = 3.0  # that processes with old code leave the lock to those with new code
-STARTS_MAX: Final = 3  # in a takeover; the last owner's ports may still be closing
+OUTDATED_SECONDS: Final = 3.0  # how long a process with old code leaves the lock to others
+STARTS_MAX: Final = 3  # attempts in a takeover; the last owner's ports may still be closing
 IN_USE_ADVICE: Final = (
     f"{ELSEWHERE}. To call it from another program, use pyraft_fast.client.Client"
 )
@@ -93,7 +97,7 @@ class SharingHost(Host, Protocol):
 
 
 class Assignment(NamedTuple):
-    """A dedicated process's instructions to its node. See `Owner` for the last two."""
+    """The arguments with which a dedicated process starts its node."""
 
     lock_fd: int
     on_listening: Callable[[], None]  # called once clients can find the owner
@@ -130,7 +134,7 @@ class SharedNode:
         if assignment is None:
             pin_folder(node, node.engine.settings, self._server_pid)
         self._folder = node.engine.settings.folder
-        self._forsaken: list[object] = []  # what a fork has left us; it must never be finalized
+        self._inherited: list[object] = []  # the state from before a fork
         self._is_child = False
         self._has_started = has_started
         self.has_ended_for_all = False  # the owner has told us that no process may take over
@@ -148,8 +152,8 @@ class SharedNode:
         self._remote: RemoteNode | None = None
         self._link: OwnerLink | None = None
         self._local: LocalLink | None = None
-        self._is_outdated = Future(("outdated",))  # False once we stop anyway
-        self._defers_until = 0.0  # see `OUTDATED_SECONDS`
+        self._is_outdated = Future(("outdated",))  # True starts a handover; False means we stop
+        self._defers_until = 0.0  # we do not try the lock before this time
 
     @property
     def is_relay_client(self) -> bool:
@@ -162,12 +166,12 @@ class SharedNode:
         return self._assignment is None and os.getpid() != self._server_pid
 
     @property
-    def _joining(self) -> threading.Lock:
-        """Held during a takeover, or while a child joins.
+    def _role_lock(self) -> threading.Lock:
+        """The lock that is held during a takeover or a handover, or while a forked child connects.
 
-        It is made on first use, because gunicorn's workers turn to gevent only after the fork.
+        It is made on first use, because gunicorn's workers switch to gevent only after the fork.
         """
-        return self._locks.setdefault("joining", threading.Lock())
+        return self._locks.setdefault("role", threading.Lock())
 
     # Starting
 
@@ -178,12 +182,15 @@ class SharedNode:
         """
         if self._is_dedicated and has_greenlets():
             raise ConfigError("a dedicated node needs real threads; remove that setting, or gevent")
+
+        # A dedicated process has the lock already.
         if self._assignment is not None:
             self._lock_fd = self._assignment.lock_fd
             self._start_loop()
-            self._own(self._assignment.is_takeover)
+            self._become_owner(self._assignment.is_takeover)
             self._assignment.on_listening()
             return True
+
         if self._is_dedicated:
             self._request = Request(
                 program=describe_program(self._node, self._engine.settings, modules),
@@ -195,20 +202,25 @@ class SharedNode:
                 server_pid=self._server_pid,
                 worker_pid=os.getpid(),
             )
+
         startup.make_folder(self._folder)
-        connection = self._find_at_start()
+        connection = self._lock_or_connect_at_start()
         self._start_loop()
         if connection is None:
-            connection = self._place_node(is_takeover=False)
+            connection = self._launch_or_own(is_takeover=False)
         if not self.is_relay_client:
             return True
+
         remote = self._become_client(connection)
         if self._is_dedicated and not family.must_start_quickly():
             self._wait_for_reload(remote)
         return False
 
     def _wait_for_reload(self, remote: RemoteNode) -> None:
-        """Leave requests in the server's queue, where they outlast the change of processes."""
+        """Delay this worker's start while the dedicated process is being replaced.
+
+        Web requests then wait in the server's queue, instead of failing here for lack of a node.
+        """
         try:
             remote.wait_for_reload(lambda: self._node.shutdown_flag or not self.is_relay_client)
         except BaseException:  # from a signal handler
@@ -226,7 +238,7 @@ class SharedNode:
     def _start_loop(self) -> None:
         self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
 
-    def _place_node(self, is_takeover: bool) -> socket.socket | None:
+    def _launch_or_own(self, is_takeover: bool) -> socket.socket | None:
         """With the lock in hand, start a dedicated process, or else become the owner.
 
         Returns the connection to that process, if there is one. Raises StartError and ConfigError.
@@ -245,13 +257,14 @@ class SharedNode:
                     f"{error}. Set the node up in a module, and name it or a function that makes "
                     'it with --dedicated-from MODULE:NAME (in code: dedicated_from="MODULE:NAME")'
                 )
-        self._own(is_takeover)
+        self._become_owner(is_takeover)
         return None
 
     def _is_superseded(self) -> bool:
+        """Whether the files on disk belong to a newer release than this worker has imported."""
         return self._release.is_superseded or self._is_newer(stamp_code())
 
-    def _find(self) -> socket.socket | None:
+    def _lock_or_connect(self) -> socket.socket | None:
         """Connect to the owner, or lock the folder and return None.
 
         Raises StartError if neither is possible now, and TimeoutError if the owner is busy.
@@ -269,12 +282,18 @@ class SharedNode:
             return connection
         return None
 
-    def _find_at_start(self) -> socket.socket | None:
+    def _lock_or_connect_at_start(self) -> socket.socket | None:
+        """Retry `_lock_or_connect` until it succeeds, and return its result. Raises StartError.
+
+        The lock's holder may be about to listen or to exit, so it gets LOCK_SECONDS. That time
+        starts anew while the owner is too busy to greet us, or is a dedicated process whose server
+        has ended, but only within BUSY_SECONDS_MAX.
+        """
         began = time.monotonic()
         until = began + LOCK_SECONDS
         while True:
             try:
-                connection = self._find()
+                connection = self._lock_or_connect()
             except StartError as error:
                 is_stopping = self._is_dedicated and isinstance(error, rendezvous.Orphaned)
                 if is_stopping and time.monotonic() < began + BUSY_SECONDS_MAX:
@@ -290,13 +309,19 @@ class SharedNode:
             else:
                 if connection is None or peer_of(connection)[0] != family.reloader_pid():
                     return connection
-                rendezvous.dismiss(connection)  # our reloader would keep the old code forever
+
+                # The owner is Flask's or Django's reloader, which has imported the program too. It
+                # never restarts, so it would keep the node on the old code forever.
+                rendezvous.dismiss(connection)
                 until = time.monotonic() + LOCK_SECONDS
             time.sleep(LOCK_POLL_SECONDS)
 
-    def _own(self, is_takeover: bool) -> None:
-        """Serve clients. We keep the lock until they are told to look for a new owner."""
+    def _become_owner(self, is_takeover: bool) -> None:
+        """Open both sockets, and serve clients. The caller holds the lock, and starts the node."""
         node, engine = self._node, self._engine
+
+        # The engine closes its copy of the lock when it stops. We keep ours until the sockets are
+        # removed, and the clients have been told whether they may take over.
         engine.lock = lambda: os.dup(self._lock_fd)
         try:
             for_calls = rendezvous.listen(self._folder, calls_socket_name(node.nid))
@@ -327,7 +352,7 @@ class SharedNode:
                 succession=None if assignment is None else assignment.succession,
             )
 
-        self._run(serve)
+        self._run_in_loop(serve)
         if assignment is None:
             self._start_standby(self._hand_over, self._is_outdated)
 
@@ -340,26 +365,26 @@ class SharedNode:
         self._standby.start()
 
     def _hand_over(self, is_outdated: Future) -> None:
-        """Once a client has newer code, stop the node here and work through that one."""
+        """In an owner's standby thread: wait for newer code, stop the node, and become a client."""
 
         def hold_calls() -> None:
             if self._local is not None:
                 self._local.is_leaving = True
-            self._run(self._use_remote().use, None)
+            self._run_in_loop(self._use_remote().use, None)
 
         if not is_outdated.get(None):
             return
         self._has_started.wait()
-        with self._joining:
+        with self._role_lock:
             if self._is_ending.is_set():
                 return
             self._node.log_info(f"process {os.getpid()} leaves the node to one with newer code")
             self._stop_serving(hold_calls)
-            self._disown(None)
+            self._release_ownership(None)
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
             self._become_client(None)
 
-    def _disown(self, ended: tuple[int, str] | None) -> None:
+    def _release_ownership(self, ended: tuple[int, str] | None) -> None:
         """Disconnect the clients and release the lock, after the node has stopped."""
         if self._listener is not None:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
@@ -368,13 +393,13 @@ class SharedNode:
             self._engine.worker_port.listener.close()
             self._engine.worker_port = None
         if self._owner is not None:
-            self._run(self._owner.close, ended)
+            self._run_in_loop(self._owner.close, ended)
         self._node.machines.feed.listener = self._engine.lock = None
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
         self._listener, self._owner, self._lock_fd = None, None, -1
 
-    def _run(self, function: Callable[..., object], *given: object) -> Any:
+    def _run_in_loop(self, function: Callable[..., object], *given: object) -> Any:
         """Call a function or a coroutine function in the loop, and wait for its result."""
         done = Future((function.__name__,))
 
@@ -399,13 +424,18 @@ class SharedNode:
         Raises NotImportable, StartError and ConfigError, and then still has the lock.
         """
         request.program.check_modules()
-        if self._is_newer(stamp_code()):  # it will import another release than we have
+
+        # If the files have changed since our import, the new process's node may rightly differ from
+        # ours, so give it nothing to compare.
+        if self._is_newer(stamp_code()):
             request = request._replace(program=request.program._replace(traits={}))
+
         folder, nid = self._folder, self._node.nid
         try:
             listener = self._listener = rendezvous.listen(folder, socket_name(nid))
         except OSError as error:
             raise StartError(f"cannot create a socket in {folder}: {error}") from None
+
         fds = [self._lock_fd, listener.fileno()]
         with listener, contextlib.closing(Launch(request, fds)) as launch:
             try:
@@ -414,6 +444,9 @@ class SharedNode:
                 launch.stop()
                 record_holder(self._lock_fd)
                 raise
+
+        # The new process has its own copy of the lock. Ours would keep the folder locked after that
+        # process has died.
         lock_fd = self._lock_fd
         self._listener = None
         self._lock_fd = -1
@@ -421,11 +454,13 @@ class SharedNode:
         return connection
 
     def _connect_to(self, launch: Launch) -> socket.socket | None:
+        """Wait until a new process has started the node, and connect. Returns None if we stop."""
         if not launch.wait_for_report(lambda: self._node.shutdown_flag):
             self._is_ending.set()
             if os.getpid() == self._server_pid:  # otherwise it goes on for the other workers
                 launch.stop()
             return None
+
         nid = self._node.nid
         with contextlib.suppress(TimeoutError):
             connection = rendezvous.connect(self._folder, nid, self._server_pid, BUSY_SECONDS_MAX)
@@ -436,12 +471,14 @@ class SharedNode:
     # As a client
 
     def _use_remote(self) -> RemoteNode:
+        """Redirect the engine's calls to the `RemoteNode`, which is made on first use."""
+
         def make() -> RemoteNode:
             node = self._node
             connect = partial(rendezvous.connect_for_calls, self._folder, node.nid)
             return RemoteNode(node.store, node.machines, self._sender, connect)
 
-        remote = self._remote = self._remote or self._run(make)
+        remote = self._remote = self._remote or self._run_in_loop(make)
         self._engine.remote = lambda: remote
         return remote
 
@@ -453,27 +490,31 @@ class SharedNode:
         return remote
 
     def _stand_by(self, remote: RemoteNode, connection: socket.socket | None) -> None:
+        """In a client's standby thread: use one owner after another, until we take over or stop."""
         while connection is not None or not self._is_ending.is_set():
             if connection is not None:
                 self._follow(remote, connection)
                 connection = None
                 self._is_ending.wait(PAUSE_SECONDS)
                 continue
+
             try:
-                connection = self._find()
+                connection = self._lock_or_connect()
             except (StartError, TimeoutError) as error:
-                remote.lines.trouble = str(error).partition(";")[0]
+                remote.lines.why_not_ready = str(error).partition(";")[0]
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
+
+            # Without an error and without a connection, we have won the lock.
             if connection is None:
-                with self._joining:
+                with self._role_lock:
                     if not self._is_ending.is_set():
                         connection = self._take_over(remote)
                 if connection is None:
                     return
 
     def _follow(self, remote: RemoteNode, connection: socket.socket) -> None:
-        """Use this owner until it ends."""
+        """Use this owner until the connection ends. If its node stays down, stop ours too."""
 
         def on_status(status: dict[str, Any]) -> None:
             remote.report(status)
@@ -500,11 +541,13 @@ class SharedNode:
         pid = peer_of(connection)[0]
         self._node.log_info(f"process {os.getpid()} works through the node in process {pid}")
         connection.setblocking(False)
-        link = self._run(connect)
+        link = self._run_in_loop(connect)
+
         ended = link.closed.get()
         if link.is_outdated:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
-        self._run(remote.use, None)
+        self._run_in_loop(remote.use, None)
+
         if ended is not None:
             self._is_ending.set()
             self.has_ended_for_all = True
@@ -525,11 +568,12 @@ class SharedNode:
             node.log_warn(f"the node has ended with its server, process {self._server_pid}")
             node.shutdown()
             return None
+
         is_owner = False
         for left in reversed(range(STARTS_MAX)):
             try:
                 if not is_owner:
-                    connection = self._place_node(is_takeover=True)
+                    connection = self._launch_or_own(is_takeover=True)
                     if self.is_relay_client:
                         return connection
                     is_owner = True
@@ -540,16 +584,19 @@ class SharedNode:
                     node.fail(str(error), 1)
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
                     return None
+
+        # Reads that were waiting on the mirror go on with our own node.
         self._local = LocalLink(self._engine)
-        self._run(remote.use, self._local, self._step_aside)
+        self._run_in_loop(remote.use, self._local, self._use_own_engine)
         return None
 
-    def _step_aside(self) -> None:
-        """Our own node is ready, so new calls go to it directly."""
+    def _use_own_engine(self) -> None:
+        """Send new calls straight to our own engine, whose node is now ready."""
         if self._local is not None and not self._local.is_leaving:
             self._engine.remote = None
 
     def _disconnect(self) -> None:
+        """Leave the owner. A dedicated one hangs up itself, since it may have to save first."""
         link = self._link
         if link is None or link.transport is None:
             return
@@ -560,7 +607,7 @@ class SharedNode:
             link.transport.abort()
 
     def _give_up_goodbye(self, link: OwnerLink) -> None:
-        """Like a clean stop, wait for a snapshot as long as the node keeps saying that it saves."""
+        """Stop waiting for the owner to hang up, unless it has said anew that it is saving."""
         if self._remote is not None and self._remote.status.pop("is_saving", False):
             link.loop.call_later(GOODBYE_SECONDS_MAX, self._give_up_goodbye, link)
         elif link.transport is not None:
@@ -569,29 +616,29 @@ class SharedNode:
     # Stopping
 
     def stop_takeover(self) -> None:
-        """Begin no takeover from now on. Wait for one that has begun, but not for its data."""
+        """Allow no further takeover, and wait for one that has begun. Abort its loading of data."""
         self._is_ending.set()
-        while not self._joining.acquire(timeout=PAUSE_SECONDS):
+        while not self._role_lock.acquire(timeout=PAUSE_SECONDS):
             if self._engine.is_starting:
                 self._engine.stop()
-        self._joining.release()
+        self._role_lock.release()
 
     def withdraw(self) -> None:
         """Stop being a client, and announce that the node stops if it runs here."""
         self.stop_takeover()
         if self._remote is not None:
-            self._run(self._remote.close)
-            self._run(self._disconnect)
+            self._run_in_loop(self._remote.close)
+            self._run_in_loop(self._disconnect)
         self._is_outdated.set(False)
         if self._standby is not None:
             wait_for_thread(self._standby)
         if self._owner is not None:
-            self._run(self._owner.leave)
+            self._run_in_loop(self._owner.leave)
 
     def close(self, ended: tuple[int, str] | None) -> None:
         """Release everything, after the node has stopped. See `Owner.close` for `ended`."""
         self._is_outdated.set(False)
-        self._disown(ended)
+        self._release_ownership(ended)
         self._engine.remote = None
         if self._thread is not None:
             self._thread.stop()
@@ -604,25 +651,41 @@ class SharedNode:
         """In a forked child: let go of the parent's lock and sockets."""
         if self._thread is None and not self._is_child:
             return
-        channels: Sequence[Channel | None] = [self._link, *getattr(self._owner, "clients", ())]
-        fds = [channel.fd for channel in channels if channel is not None]
-        fds += [] if self._listener is None else [self._listener.fileno()]
-        fds += [] if self._remote is None else self._remote.lines.descriptors()
+
+        # Our copies would keep the folder locked and the connections open after the parent's death.
+        fds = self._socket_descriptors()
         if self._engine.worker_port is not None:
             self._engine.worker_port.listener.close()
             self._engine.worker_port = None
-        forks.release([fd for fd in fds if fd >= 0])
+        forks.release(fds)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
+
         if self._thread is not None:
             self._thread.loop.set_exception_handler(lambda *_: None)  # its tasks never finish
-        self._forsaken.append(dict(vars(self)))
+
+        # The parent's loop and transports must never be finalized here, so keep references to them.
+        self._inherited.append(dict(vars(self)))
         self._reset()
         self._is_child = True
         self._engine.remote = self._join_as_child
 
+    def _socket_descriptors(self) -> list[int]:
+        """List the open control sockets, and a client's connections for calls."""
+        fds = []
+        if self._link is not None:
+            fds.append(self._link.fd)
+        if self._owner is not None:
+            fds += [client.fd for client in self._owner.clients]
+        if self._listener is not None:
+            fds.append(self._listener.fileno())
+        if self._remote is not None:
+            fds += self._remote.lines.descriptors()
+        return [fd for fd in fds if fd >= 0]
+
     def _join_as_child(self) -> RemoteEngine | None:
-        with self._joining:
+        """Make a forked child a client. The engine calls this at the child's first call."""
+        with self._role_lock:
             if self._remote is None and not self._is_ending.is_set():
                 self._start_loop()
                 self._become_client(None).has_status.wait(rendezvous.GREETING_SECONDS)
