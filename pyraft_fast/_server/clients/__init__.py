@@ -1,1 +1,53 @@
-"""Clients: ports, connections, the read_queue, transactions, subscriptions and permissions."""
+"""The *front* of a node: everything between those who send commands and the replicated data.
+
+The problem
+-----------
+A Redis client expects one server that runs its commands one after another. Here, a write has to be
+committed by Raft first, and a read usually waits for a *round* of heartbeats that proves the data
+current. So many commands are in flight at once. This package keeps them in order, bounds their
+memory, and holds each client's own state, such as its user and subscriptions. The other half of the
+process, the *shard*, applies the log and owns the data.
+
+    a Redis client ─► Dispatcher ─┐         ┌─ write ─► batch ─► log ─┐    Connection
+                                  ├─► gate ─┤                         ├─►  or Call
+    the program ────► CallQueue ──┘         └─ read ──► round ────────┘    gets the reply
+
+Terms
+-----
+- The *program* is the user's Python application, in whose process the node runs. A *handler* is a
+  function that implements a command. A *machine* is a class whose fields are replicated.
+- A command's *words* are its name and arguments. Its *target* is a number that selects its database
+  and handler table.
+- The *gate* (`_commands.gate`) gives each command a verdict: None to run it, WAIT, or an error.
+- The *proposer* collects writes into a *batch*, which becomes one log entry. A read behind a write
+  may *piggyback*: it runs when that batch is applied, and needs no round.
+- A *no-op* is a write that is expected to change nothing, such as LPOP of an empty list. It is
+  queued like a read, and goes to the log only if the guess was wrong.
+- A *turn* is one iteration of the event loop.
+- A `Requester` is anything that awaits replies; `waiting` counts them. `deliver` stores one,
+  perhaps in the middle of a log entry. After `wake`, `proceed` is called at the end of the turn.
+- A *group* is one of several Raft clusters that share the keys by hash slot. `gate.router` is None
+  without groups. A `ReadGroup` is unrelated: it is the reads that share a round.
+
+Rules
+-----
+1. A connection's commands take effect, and are answered, in the order in which they arrived.
+2. A write that may have happened is never reported as failed. Its sender gets UNCERTAIN, or loses
+its connection.
+3. A sender that is too fast is paused. A client that holds too much memory is disconnected.
+4. All of this runs in the serving thread ("loop thread"), and must not block it. The main
+exceptions are `direct` and `CallQueue.send_direct`, which run in the program's threads.
+
+The modules
+-----------
+    connecting      ports, acceptor, tls
+    one client      dispatcher (input), connection (output), client_state, connection_commands
+    Python callers  calls, direct, workers
+    shared by all   front, interfaces
+    limits          window, reply_budget, buffer_limits, client_memory
+    users           permissions, startup_access
+    MULTI, WATCH    transactions, watches
+    long commands   parked, waiters, replicas, rdb_export, long_reads
+    messages        subscriptions, tracking, tracking_commands, sentinel_events
+    diagnostics     monitor, slow_log, redaction
+"""

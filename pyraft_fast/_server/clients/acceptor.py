@@ -61,6 +61,7 @@ class ClientPort:
         """Accept a bounded number of clients, so that existing ones are still served."""
         files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         reserve_from = max(files_max - FILES_FREE, files_max // 2)
+
         for _ in range(ACCEPTED_MAX):
             try:
                 sock, _ = self._listener.accept()
@@ -95,8 +96,9 @@ class ClientPort:
             sock.close()
             logger.warning("could not serve a new client: %r", error)
             return
+
         self._transports.add(transport)
-        if self._is_closed:
+        if self._is_closed:  # `close` ran while we were waiting
             transport.abort()
 
     def _wait(self, error: OSError) -> None:

@@ -1,4 +1,10 @@
-"""The limits on one client's input and unread output that settings choose."""
+"""Limits one client's buffers, so that it cannot use up the node's memory.
+
+A client may send a huge command, or never read its replies. The settings are those of Redis:
+`proto-max-bulk-len` and `client-query-buffer-limit` for input, and `client-output-buffer-limit` for
+output. With `pubsub 32mb 8mb 60`, a subscriber is disconnected above 32 MB of unread output (the
+hard limit), or after 60 s above 8 MB (the soft limit). An output limit of 0 is turned off.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +34,7 @@ class BufferLimits:
         self._over_since: dict[int, float] = {}  # the clients above their soft limit, by id
 
     def choose(self, settings: Settings) -> None:
-        """Take over the limits of the settings."""
+        """Apply the configured limits. Existing clients keep the parsers that they have."""
         self.output = output_limits_of(settings.output_limits)
         if settings.group_number is None:  # groups move large keys through the clients' port
             self.input_bytes_max = settings.input_bytes_max
@@ -51,12 +57,16 @@ class BufferLimits:
         return f"{text}, so split the data"
 
     def is_exceeded(self, client: Client) -> bool:
-        """Whether a client has too much unread output, or has had much for too long."""
+        """Whether a client's unread output is above a hard limit, or too long above the soft one.
+
+        This also starts or resets the client's timer for the soft limit.
+        """
         size, now = client.unsent_bytes(), self._loop.time()
         if size > bounds.output_bytes_max:
             return True
         if client.is_group_link():
             return False
+
         limit = self.output["pubsub" if client.is_subscribed() else "normal"]
         if not 0 < limit.soft_bytes < size:
             self._over_since.pop(client.id, None)

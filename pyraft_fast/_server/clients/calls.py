@@ -1,6 +1,16 @@
-"""Commands that the program itself sends, each as if on a connection of its own.
+"""Runs the commands that the program sends from Python, without a socket.
 
-All its writes share one `Window`. Those beyond it wait in a backlog, which reads may overtake.
+Each command is a `Call` with a future, and acts like a connection of its own. A socket can be
+paused when its client is too fast, but a loop that submits 10,000 writes cannot. So calls may have
+to wait here, in two places:
+
+    submit ─► backlog ─► gate ─► proposer or reader ─► the call's future
+                         ▲  │
+                         └ held
+
+The *backlog* has the writes that do not fit into the `Window`, which all calls share. Reads skip
+it, and so may overtake them. A call is *held* if the gate has told it to wait, as it does during
+CLIENT PAUSE. A call that finds its queue full is refused.
 """
 
 from __future__ import annotations
@@ -34,14 +44,18 @@ NO_ANSWER: Final = object()
 
 
 def late_answer(value: object) -> object:
-    """The answer of a command that has blocked, for a caller in Python."""
+    """Convert the reply of a command that has blocked into a value that Python callers may keep."""
     if type(value) is RawReply:
         return as_bypass(value)
     return None if value is NIL_ARRAY else handed_out(value)
 
 
 def _encoding_error(words: Words, error: CommandError) -> CommandError:
-    """The log names a word that it cannot hold by its position. The caller has seen no envelope."""
+    """Restate an error about an argument that cannot be logged, with the caller's numbering.
+
+    The error names the argument by its position. If we have wrapped the command in RAFT.ONCE, that
+    position is too high, so we provoke the error again without the wrapper.
+    """
     if is_wrapped(words):
         try:
             Batch().add(inner_command(words), 0)
@@ -62,9 +76,9 @@ class Call(Requester):
         self.words = words
         self.target = target
         self.future = future
-        self.calls: CallQueue | None = None  # while it counts there
+        self.calls: CallQueue | None = None  # set while its `count` includes this call
         self.is_in_window = False
-        self.is_remote = False  # it comes from another worker
+        self.is_remote = False  # it comes from another worker process of a web server
         self.value: Any = NO_ANSWER
 
     def deliver(self, value: object, source: object) -> None:
@@ -88,7 +102,7 @@ class Call(Requester):
         self.answer(None if value is NIL_ARRAY else value)
 
     def answer(self, value: object) -> None:
-        """Pass that on to the caller."""
+        """Complete the caller's future with `value`, or chain it to `value` if that is a future."""
         if isinstance(value, Future):
             self.future.follow(value, late_answer)
         elif type(value) is RawReply:
@@ -97,6 +111,7 @@ class Call(Requester):
             self.future.set(value)
 
     def release(self, answer: object) -> None:
+        """Finish with an answer that was held back until a majority confirmed our data."""
         self.finish(answer)
 
     def drop_replies(self, error: RaftException) -> None:
@@ -121,7 +136,7 @@ class CallQueue:
         self._backlog_bytes = 0
         self._throttled_at = 0.0
         self._window = Window(reader.proposer, reader.read_queue.steady_ns)
-        self._writes_waiting = self._writes_answered = 0  # that have passed the window
+        self._writes_waiting = self._writes_answered = 0  # the counts that `Window` needs
         self.retry_soon = DeferredCall(loop, self.retry)
         self._dispatch_table = dispatch_table
         self._idle = dispatch_table.executor.idle
@@ -132,13 +147,15 @@ class CallQueue:
         self._resuming.is_resuming = True
 
     def submit(self, call: Call) -> None:
-        """Run a command of the program."""
+        """Start, queue or refuse a call. Its future gets the answer or the error."""
         if self.held:
             self.retry()
+
         command = self._command_of(call)
         if (command is None or command.has_subcommands) and (real := respelled(call.words)):
             call.words = real
             command = self._command_of(call)
+
         if command is not None and command.whole.write and (self.backlog or self._is_throttled()):
             self._add_to_backlog(call)
         else:
@@ -148,10 +165,13 @@ class CallQueue:
         return self._dispatch_table.find_at(call.target, call.words[0]) if call.words else None
 
     def _admit(self, call: Call, command: BoundCommand | None) -> None:
+        """Start or refuse a call, or add it to `held` if the gate tells it to wait."""
+        # Held calls share one deadline at the gate. If there are none, a new wait begins.
         if not self.held:
             self._program.deadline = 0.0
         if self._try(call, command):
             return
+
         if len(self.held) >= CALLS_MAX:
             call.finish(too_many_calls())
         else:
@@ -159,7 +179,10 @@ class CallQueue:
             self._retry_later()
 
     def _is_throttled(self) -> bool:
-        """Whether a write must wait for earlier ones. It need not, if it is bound to fail."""
+        """Whether a new write belongs in the backlog.
+
+        While the node stops or has no leader, it does not: the wait would only delay its error.
+        """
         proposer = self.reader.proposer
         if self.reader.gate.closed is not None or proposer.is_stuck():
             return False
@@ -181,6 +204,8 @@ class CallQueue:
             call = self.backlog.popleft()
             self._backlog_bytes -= _size_of(call.words)
             self._admit(call, self._command_of(call))
+
+            # In an outage, the time in the backlog counts toward the write's timeout.
             if self.reader.proposer.is_stuck():
                 self.reader.proposer.backdate(self._throttled_at)
         self._throttled_at = self._loop.time()
@@ -199,7 +224,7 @@ class CallQueue:
         return bool(self.held or self.backlog)
 
     def send_direct(self, call: Call, now: float) -> bool:
-        """Propose a plain write from the thread that calls it; see `Proposer.delegate`.
+        """Propose a write from the caller's own thread, which saves waking the serving thread.
 
         On any obstacle it returns False, and `submit` has to decide. That includes all cases in
         which the gate would look at the data or run the program's validators.
@@ -218,11 +243,13 @@ class CallQueue:
             or command.unwrap is not None
         ):
             return False
+
         gate = reader.gate
         if command.noop_score >= NOOP_SCORE_MIN or gate.router is not None or gate.is_full:
             return False
         if gate.admit(self._thread_caller, command, words) is not None:
             return False
+
         call.calls, is_sent = self, False  # the answer may come before this thread goes on
         self.count += 1
         try:
@@ -237,10 +264,17 @@ class CallQueue:
         return is_sent
 
     def lets_go(self, call: Call, value: object) -> bool:
-        """Whether a call may have its answer now. If it is the last one, delegate sending."""
+        """Return True if a call may finish now, or False if `reader.holder` has taken its answer.
+
+        The holder exists in digest mode `all`, and keeps answers until a majority confirms that it
+        has the same data. It then calls `Call.release`.
+        """
         reader = self.reader
         if reader.holder is not None and reader.holder.hold(call, value):
             return False
+
+        # A program that makes one call at a time gains nothing from batching, so its next write may
+        # use `send_direct`.
         is_alone = self.count == 1 and not (call.is_remote or self.is_holding())
         if is_alone and reader.gate.closed is None:
             reader.proposer.delegate()
@@ -258,6 +292,7 @@ class CallQueue:
         self._drain_backlog()
 
     def _try(self, call: Call, command: Any) -> bool:
+        """Start or refuse a call. Returns False if the gate tells it to wait instead."""
         words = call.words
         verdict = self.reader.gate.admit(
             self._program, None if command is None else command.whole, words
@@ -270,6 +305,7 @@ class CallQueue:
             ).refuse(verdict)
             call.finish(verdict)
             return True
+
         command = command.chosen_by(words)
         if (
             command.whole is not command and call.future.is_abandoned
@@ -297,6 +333,7 @@ class CallQueue:
             call.finish(verdict)
 
     def _queue(self, call: Call, command: BoundCommand) -> None:
+        """Pass an admitted call to the reader or the proposer."""
         reader = self.reader
         stats = command.stats_for(call.words)
         stats.calls += 1
@@ -304,12 +341,16 @@ class CallQueue:
         self.count += 1
         if call.read_mode is None:
             call.read_mode = reader.read_queue.default
+
         if not command.write:
             reader.read(call, command, call.words)
             call.flush_replies()  # a local read is answered already
             return
+
+        # `_idle` names the machines' writes whose last call changed nothing. If that keeps
+        # happening, the score gets high enough for the command to be tried as a no-op.
         if command.noop_score < NOOP_SCORE_MIN and command.name in self._idle:
-            command.noop_score += 1  # the log shows which writes of machines change nothing
+            command.noop_score += 1
         if call.target > 0 or not reader.write_noop(call, command, call.words):
             self._write(call, command.target)
 

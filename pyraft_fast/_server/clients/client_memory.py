@@ -1,4 +1,8 @@
-"""Enforces `maxmemory-clients`, so that what clients hold cannot make a cache evict its keys."""
+"""Enforces `maxmemory-clients`, the limit on the memory of all clients together.
+
+Clients' buffers count toward `maxmemory`. A thousand slow clients could each stay within their own
+limit (`buffer_limits`), and still make a cache evict its keys. So we disconnect clients instead.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,11 @@ class ClientMemory:
         self._warned_at = -WARN_AGAIN_SECONDS
 
     def grew(self, size: int) -> None:
-        """A client is behind with reading. One turn can produce gigabytes, so check at once."""
+        """Count `size` more bytes of output for a slow client, and enforce the limit if needed.
+
+        This cannot wait for a periodic check, because one turn can produce gigabytes. Measuring all
+        clients each time would be slow, so we do it only when an estimate passes the limit.
+        """
         self._estimate_bytes += size
         if self._estimate_bytes > self.bytes_max:
             self.enforce()
@@ -49,6 +57,7 @@ class ClientMemory:
         self._estimate_bytes = 0
         if not self.bytes_max:
             return False
+
         # As in Redis, exempt clients do not count either. The links between groups are exempt.
         sizes = {
             client: size
@@ -57,12 +66,14 @@ class ClientMemory:
             and client.info.is_evictable
             and not client.is_group_link()
         }
+
         total = sum(sizes.values())
         for client in sorted(sizes, key=sizes.__getitem__, reverse=True):
             if total <= self.bytes_max:
                 break
             total -= sizes[client]
             self._evict(client, sizes[client])
+
         self._estimate_bytes = total
         self._evicted = {number for number in self._evicted if number in self._clients}
         return bool(self._evicted)

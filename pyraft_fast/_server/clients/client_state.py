@@ -1,4 +1,10 @@
-"""Two parts of a `Connection`: its unprocessed input, and the facts that describe its client."""
+"""Two parts of a `Connection`: its unprocessed input, and the facts that describe its client.
+
+    socket ─► parser (bytes) ─► held (parsed commands) ─► dispatched
+
+The `Dispatcher` parses many commands at a time. If the third of ten has to wait, it puts the last
+eight back into `held`, and takes those first when it goes on.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +23,7 @@ class InputBuffer:
     def __init__(self, parser: Parser) -> None:
         self.parser = parser
         self.has_more = False  # the parser may hold more commands
-        self.held: list[list[str]] = []  # taken from the parser
+        self.held: list[list[str]] = []  # parsed, and waiting for their dispatch
         self.is_held = False  # the gate told the next command to wait
         self.unanswered_bytes = 0  # received since all commands were last answered
         self.discard_bytes = 0  # of a refused argument, to be received before closing
@@ -37,7 +43,7 @@ class InputBuffer:
         return size + self.parser.pending + words * WORD_BYTES
 
     def parse(self, count_max: int) -> list[list[str]]:
-        """Take up to so many commands from the parser. Raises ProtocolError."""
+        """Take up to `count_max` commands from the parser. Raises ProtocolError."""
         if count_max <= 0:
             self.has_more = True
             return []
@@ -90,7 +96,7 @@ class ClientInfo:
 
     def __init__(self) -> None:
         self.peer = self.name = self.lib_name = self.lib_ver = ""
-        self.seen = self.born = 0.0  # last input and creation
+        self.seen = self.born = 0.0  # when it was last active, and when it connected
         self.is_evictable = True  # by `maxmemory-clients`
         self.sent_bytes = 0
-        self.read_bytes, self.read_at = -1, 0.0  # how many of them it had read, and when
+        self.read_bytes, self.read_at = -1, 0.0  # its progress through `sent_bytes`, and when

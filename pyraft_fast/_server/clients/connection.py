@@ -1,11 +1,23 @@
-"""One client's connection: its session, and its answers, which leave in the order of the commands.
+"""One client's connection: its state, and its answers, which leave in the order of the commands.
 
-The answers are encoded into one bytearray and written once per turn. A `Dispatcher` reads the
-commands.
+A `Dispatcher` reads the commands. Their answers are encoded into `out`, and written once per turn.
 
+Order
+-----
+Reads and writes are answered in order, through `deliver`. Other answers, such as the error for an
+unknown command, are known at once and come through `reply`. Take `SET a 1`, `NOSUCH`, `GET a`: the
+error must not overtake the OK, so it is kept as a *late answer* until one answer has been
+delivered.
+
+In digest mode `all`, output also waits in `reader.holder` until a majority confirms that it has the
+same data as this node. It comes back through `release`.
+
+Outages
+-------
 Libraries for a single Redis server take TRYAGAIN and CLUSTERDOWN for mistakes in the command, and
-job workers exit on them. They recover from a closed connection and from LOADING. So such a client's
-blocking command ends with the first, and a node that has sent its clients away answers the second.
+job workers exit on them. They do recover from a closed connection and from LOADING. So if an outage
+ends such a client's blocking command, we close its connection. While the node is starting, stopping
+or cut off, we answer LOADING in place of those errors.
 """
 
 from __future__ import annotations
@@ -88,6 +100,7 @@ class Connection(Requester):
         self.info = ClientInfo()
         self.input = InputBuffer(front.limits.new_parser(front.dispatch_table.value_filter))
         self.budget = ReplyBudget(front.host, front.proposer)
+
         self.caller: Any = Caller()  # its `permissions.ClientIdentity`, once it is connected
         # `DispatchTable`, or `TrackedClient` while the client caches keys.
         self.dispatch_table: Any = front.dispatch_table
@@ -98,18 +111,20 @@ class Connection(Requester):
         self.last_command = ""
         self.blocked = False  # later commands must wait for the running one
         self.parked: ParkedReply | None = None  # set if that command may wait indefinitely
+
         self.proto = 2
         self.mute = SPEAK
         self.wants_details = False  # about the program's exceptions; see `protocol._failures`
         self.is_packed = False  # it carries only calls to machines; see `packed_calls`
         self.late: Queue[object] = Queue()  # answers that wait for those of earlier commands
-        self._late_dues = Numbers()  # for each of them, the number of earlier answers
+        self._late_dues = Numbers()  # for each, the value of `answered` at which it is due
         self.late_at = 0  # the value of `answered` at which the first late answer is due
         self.answered = 0
         self.unconfirmed = 0  # pieces of output that wait for a majority's digests
+
         self.transport: Transport | None = None  # None once the connection is gone
         self.socket: socket.socket | None = None
-        self._fd = -1  # of the socket, if the answers go into it as they are
+        self._fd = -1  # of the socket, for direct writes; stays -1 with TLS
         self._may_be_queued = False  # the transport may have output that must go first
         self.closing = False
         self._dispatch: Callable[[], None] | None = None
@@ -123,6 +138,7 @@ class Connection(Requester):
             self._fd = self.socket.fileno()
         self.info.peer = address_of(transport.get_extra_info("peername"))
         transport.set_write_buffer_limits(high=bounds.output_bytes_pause)
+
         self.info.born = self.info.seen = self.front.clock
         self.id = self.front.register(self)
         refusal = self.permissions.begin(self) if self.id else TooManyClients()
@@ -132,7 +148,7 @@ class Connection(Requester):
             self.flush()
 
     def detach(self) -> None:
-        """The socket is closed."""
+        """Release the client's state after its socket has closed. Its dispatched writes go on."""
         if self.socket is not None:
             # Closing alone would drop a corked answer if there is unread input.
             plain = socket.socket(fileno=self.socket.fileno())  # uvloop's wrapper has no shutdown
@@ -143,15 +159,17 @@ class Connection(Requester):
         self.socket = None
         self._dispatch = None
         self.closing = True
+
         if self.parked is not None:
             self.parked.leave(None)
-        # The client meant its writes, even those that we guessed would change nothing.
+        # Nobody needs the queued reads now. But a no-op among them may still change something.
         for group, command, words in self.withdraw_reads():
             if command.write:
                 self.queue_read(group, command, words)
         if self.reads.size:
             self.counts_from = self.front.loop.time()
             self.front.proposer.propose_queued(self)
+
         self.late.clear()
         self._late_dues.keep(0)
         self.late_at = 0
@@ -204,6 +222,7 @@ class Connection(Requester):
             if self.info.read_at < since:
                 self.abort()  # a clean close would wait for it to read
             return
+
         is_busy = self.waiting or self.unconfirmed or self.input.held
         is_listening = self.is_subscribed() or self in self.front.monitors
         if self.info.seen < since and not (is_busy or is_listening):
@@ -224,7 +243,7 @@ class Connection(Requester):
     # Commands
 
     def count_input(self, size: int) -> None:
-        """Account for `size` new bytes. Unless a command is held, they begin a new request."""
+        """Account for `size` new bytes, and reset the gate's deadline unless a command is held."""
         self.front.stats.bytes_in += size
         self.input.unanswered_bytes = self.input.unanswered_bytes + size if self.waiting else size
         self.info.seen = self.front.clock
@@ -238,19 +257,25 @@ class Connection(Requester):
         self.front.retry_later()
 
     def run_alone(self, command: BoundCommand, words: list[str]) -> None:
-        """Run a command that no other command of this connection may overtake."""
+        """Run a command that is neither a read nor a write, such as AUTH, INFO or a blocking one.
+
+        If it returns a pending future, the client's later commands wait until that is done.
+        """
         stats = command.whole.stats_for(words)
         stats.calls += 1
         if command.connection:
             self.last_command = command.name
             value = command.perform(self, words)
-            if isinstance(value, HandlerError):  # it may have queued a write, or blocked for ever
+            if isinstance(value, HandlerError):
+                # The handler broke off halfway, perhaps after it queued a write or blocked the
+                # connection. Replies may no longer match their commands, so the client must go.
                 self.abort()
                 if not self.front.proposer.is_intact():
                     raise value.__cause__ or value
                 return
         else:
             value = self.front.reader.run_alone(self, command, words)
+
         if not isinstance(value, Future):
             self.reply(value, command)
         elif value.done():
@@ -274,6 +299,7 @@ class Connection(Requester):
         transport = self.transport
         if transport is None or self.closing:
             return
+
         full = self.front.proposer.flow.is_full
         if full:
             self.front.held[self] = None
@@ -286,6 +312,7 @@ class Connection(Requester):
         )
         if self.parked is not None or (self.writing_paused and self.caller.is_authenticated):
             want = True
+
         if want != self.input.is_reading:
             self.input.is_reading = want
             if want:
@@ -316,12 +343,14 @@ class Connection(Requester):
         self.flush_replies()
 
     def deliver(self, value: object, source: object) -> None:
+        """Encode the answer to the oldest unanswered command, and the late answers behind it."""
         self.answered += 1
         is_plain = _is_plain(value)
         if not is_plain or self.mute or self.closing or self.wants_details or self.is_packed:
             self.emit(value, source)
         else:
             encode_into(self.out, value, self.proto, source)
+
         if len(self.out) > bounds.output_bytes_max:
             self.cut()
         if self.late_at == self.answered:
@@ -369,12 +398,16 @@ class Connection(Requester):
             return
         if self.out and not self._send_at_once(transport) and self._send(transport):
             return
+
+        # The client has closed its sending side. It gets its remaining answers, but a blocked
+        # command is cancelled, since it could take an element for a client that is gone.
         if self.input.has_ended:
             if self.parked is not None:
                 self.close()
                 self.parked.leave(NO_REPLY)
             elif not self.input.has_commands():
                 self.close()
+
         if not self.closing:
             self._update_reading()
         elif self._may_close():
@@ -388,14 +421,14 @@ class Connection(Requester):
             self.flush()
 
     def _may_close(self) -> bool:
-        """Whether all is answered. Input that is being discarded is read until the client reads."""
+        """Whether all commands are answered, and `close_after_input` has no reason to wait."""
         is_discarding = self.input.is_reading and (
             self.writing_paused or self.input.discard_bytes > 0
         )
         return not (self.waiting or self.unconfirmed or is_discarding)
 
     def _send_at_once(self, transport: Transport) -> bool:
-        """Write `out` past the transport, which takes longer over it than the kernel does.
+        """Write `out` straight to the socket, which saves the transport's overhead.
 
         Returns whether all of it has left. Errors are left for the transport to find.
         """
@@ -408,6 +441,7 @@ class Connection(Requester):
             return False
         if self._may_be_queued and transport.get_write_buffer_size():
             return False
+
         self._may_be_queued = False
         sent = send_some(self._fd, self.out)
         self.front.stats.bytes_out += sent
@@ -419,6 +453,7 @@ class Connection(Requester):
         is_small = len(self.out) < SMALL_OUTPUT_BYTES
         if is_small and self.writing_paused and not (self.closing or self.input.has_ended):
             return False  # each queued write costs the transport hundreds of bytes
+
         out: bytes | bytearray
         if is_small:
             out = drain(self.out)  # uvloop has a fast path for bytes
@@ -428,9 +463,11 @@ class Connection(Requester):
         size = len(out)
         front.stats.bytes_out += size
         self.info.sent_bytes += size
+
         if front.reader.holder is not None and front.reader.holder.hold(self, out, size):
             self.unconfirmed += 1
             return False
+
         is_last = self.closing and self._may_close()
         if is_last and self.socket is not None and self.socket.family != socket.AF_UNIX:
             # Send the last answer and the FIN in one packet. Otherwise the client might send
@@ -441,6 +478,7 @@ class Connection(Requester):
         if is_last:
             transport.close()
             return True
+
         if not self.writing_paused:
             return False
         if front.limits.is_exceeded(self):
@@ -475,8 +513,13 @@ class Connection(Requester):
             self.emit(self.late.popleft())
 
     def emit(self, value: object, source: object = None) -> None:
+        """Append a reply to the output now, in the form that this client expects.
+
+        Unlike `reply`, this does not wait for the answers to earlier commands.
+        """
         if self.transport is None:
             return
+
         if self.is_packed:
             value = pack_reply(value, self.wants_details, not self.caller.is_restricted)
         elif type(value) is PackedAnswer:
@@ -485,6 +528,7 @@ class Connection(Requester):
             value = with_details(value, not self.caller.is_restricted)
         elif isinstance(value, Exception) and self._is_outage(value) and self.front.is_away():
             value = Loading(str(value))
+
         if type(value) is RawReply:
             self.out += value.data
             return
@@ -506,7 +550,10 @@ class Connection(Requester):
         return (is_stopping or type(value) is ClusterDown) and self._expects_single_server()
 
     def _control(self, value: dict[object, object], source: object) -> bool:
-        """Obey a one-key control dict of a handler; False when it is an ordinary map."""
+        """Act on a dict by which a handler sends raw bytes or closes the connection.
+
+        An example is `{"quit": True}`. Returns False if `value` is an ordinary map.
+        """
         if BYPASS in value:
             self.out += bypassed_bytes(value)
             return True
@@ -575,10 +622,12 @@ class Connection(Requester):
 
     def unblock(self, value: object, source: object) -> None:
         """Answer the blocking command and resume."""
+        # In an outage, close without a reply: the client's library knows how to reconnect.
         is_lost = isinstance(value, Uncertain) and self._expects_single_server()
         if self.parked is not None and (is_lost or self._is_outage(value)):
             self.mute = MUTE
             self.close()
+
         self.blocked = False
         self.parked = None
         self.add_reply(value, source)
@@ -591,8 +640,7 @@ def connections_of(front: Front) -> Mapping[int, Connection]:
 
 
 class Fanout(Requester):
-    """A `Broadcaster` that collects a channel's messages during a turn and delivers them in one
-    piece.
+    """A `Broadcaster` that collects a channel's messages, and delivers them together each turn.
 
     Appending each message to each subscriber is the main cost of PUBLISH. Only RESP2 subscribers
     are served this way, because in RESP3 replies could fall between the messages.
@@ -605,9 +653,11 @@ class Fanout(Requester):
         self.listeners: dict[Connection, None] | None = None  # the recipients of `out`
 
     def is_own(self) -> bool:
+        """Whether the entry that is being applied came from this node's clients."""
         return self.applier.ops is not None
 
     def broadcast(self, listeners: dict[Connection, None], message: PubSubMessage) -> None:
+        """Add a message. Those for other listeners are flushed first, which keeps the order."""
         if listeners is not self.listeners:
             self.flush()
             for listener in listeners:
@@ -618,6 +668,7 @@ class Fanout(Requester):
             if not self.needs_flush:
                 self.wake(self.front.proposer.senders_to_flush)
                 self.front.flush_soon()
+
         self.out += message.encoded[2] or message.encode(2)
         if len(self.out) > bounds.output_bytes_pause:
             self.flush()

@@ -1,4 +1,7 @@
-"""Commands that concern only their own connection.
+"""Commands whose handlers need the connection, such as HELLO, SELECT, MULTI and CLIENT.
+
+`COMMANDS` also gathers those of the neighbouring modules. Its decorator takes a command's syntax,
+the Redis version that introduced it, a summary, and the flags of `_commands.spec.CommandSpec`.
 
 Each takes the connection and the words, and returns a reply value. Most affect later commands, so
 they run only after all earlier commands of the connection are answered.
@@ -76,7 +79,7 @@ def hello(connection: Connection, words: Words) -> object:
 
 
 def _identity(connection: Connection) -> dict[str, object]:
-    """Tell our own clients which cluster they have reached; see `client._binding`."""
+    """Return the fields of `HELLO 3 IDENTITY`, by which our own client notices a wrong cluster."""
     front = connection.front
     members, groups = front.members(), front.dispatch_table.router.state
     group = f"{members.cluster:016x}" if members.cluster else ""
@@ -94,6 +97,7 @@ def _identity(connection: Connection) -> dict[str, object]:
 
 
 def _greet(connection: Connection, words: Words) -> Map:
+    """Check all options of HELLO, then apply them, and return its reply. Raises RaftException."""
     permissions = connection.permissions
     wanted = greet(words, permissions.users, connection.caller.is_authenticated)
     if wanted.user is not None:
@@ -102,6 +106,7 @@ def _greet(connection: Connection, words: Words) -> Map:
     subscriptions.limit(connection)
     if wanted.name is not None:
         connection.info.name = wanted.name
+
     return Map(
         {
             "server": SERVER_NAME,
@@ -294,12 +299,14 @@ def client_setinfo(connection: Connection, words: Words) -> Reply | RawReply:
 
 
 def _pack_calls(connection: Connection) -> RawReply:
-    """Let a connection carry nothing but `packed_calls` after this reply."""
+    """Switch a connection to calls of machines in msgpack (`_calling.packed_calls`)."""
     front = connection.front
     is_listening = subscriptions.find(connection) is not None or connection in front.monitors
     is_busy = connection.waiting or connection.transaction is not None
     if is_listening or is_busy or connection.dispatch_table is not front.dispatch_table:
         raise CommandError("only an idle connection without tracking can carry packed calls")
+
+    # The OK must be encoded before the switch, or it would be packed too.
     connection.emit(OK)
     connection.is_packed = True
     return NO_REPLY
@@ -328,6 +335,7 @@ def describe(connection: Connection) -> str:
         + "b" * (connection.parked is not None)
     )
     flags += tracking.flags_of(connection)
+
     return (
         f"id={connection.id} addr={connection.info.peer} laddr={local_address(connection)} "
         f"name={connection.info.name} "
@@ -341,7 +349,7 @@ def describe(connection: Connection) -> str:
 
 
 def client_info(connection: Connection, words: Words) -> Verbatim:
-    """CLIENT INFO has only Redis' own fields, because go-redis rejects any other."""
+    """CLIENT INFO. It omits our `consistency` field, because go-redis rejects unknown fields."""
     return Verbatim(describe(connection) + "\n")
 
 
@@ -359,6 +367,8 @@ def client_list(connection: Connection, words: Words) -> Verbatim:
             chosen = [client for client in chosen if type_of(client) == wanted]
         else:
             raise CommandError("syntax error")
+
+    # An id may be given many times, but each client is described only once.
     lines = {
         client: f"{describe(client)} consistency={client.read_mode.wanted}\n"
         for client in set(chosen)
@@ -388,6 +398,7 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
             raise CommandError("No such client")
         kill(connection, found)
         return OK
+
     if len(words) % 2:
         raise CommandError("syntax error")
     skip_me = True
@@ -418,6 +429,7 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
             clients = [client for client in clients if client.info.born <= born_max]
         else:
             raise CommandError("syntax error")
+
     if skip_me:
         clients = [client for client in clients if client is not connection]
     kill(connection, clients)

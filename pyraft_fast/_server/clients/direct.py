@@ -8,6 +8,10 @@ error.
 
 This module is compiled, so no signal handler can raise between taking a lock and the `try` that
 releases it.
+
+Two rules follow for other code. The serving thread must hold one of those locks whenever it runs a
+machine's command or changes what a command looks at. And a read must change nothing that other
+commands depend on, because a signal handler may interrupt it anywhere.
 """
 
 from __future__ import annotations
@@ -45,7 +49,7 @@ READ_NS_MIN: Final = 2000  # what a read counts for at least, in case the clock 
 
 
 class DirectRead:
-    """A command that only reads, and never blocks."""
+    """A command that only reads and never blocks, with a score of how slow it has lately been."""
 
     def __init__(self, command: BoundCommand) -> None:
         self.command = command
@@ -75,7 +79,10 @@ class DirectReads:
         self.thread = 0  # in which a read is running now
 
     def run(self, words: Words, wanted: ReadLevel | None) -> Future | None:
-        """Run a read at a level, or at the node's. Returns None if it cannot run here and now."""
+        """Run a read at the read level `wanted`, or at the node's default if that is None.
+
+        Returns a completed future, or None if the caller must use the serving thread instead.
+        """
         queue = self._queue
         level: ReadMode = queue.default if wanted is None else queue.level(wanted)
         if level.is_current is None or not self._is_possible or self.thread:
@@ -83,13 +90,15 @@ class DirectReads:
         read = self._find(words[0])
         if read is None:
             return None
+
         read.fines = max(read.fines - 1, 0)
         if read.fines > FINES_MAX:
             return None
         if self._burst_ns > BURST_NS:
-            self._burst_ns, self._gave_way_ns = 0, -BURST_NS  # even if the clock stands still
+            self._burst_ns, self._gave_way_ns = 0, -BURST_NS  # the next read yields to tasks too
             if not self._await_turn():
                 return None
+
         entries_lock = queue.lock
         data_lock = self._host.data_lock
         if not entries_lock.acquire(False):
@@ -115,10 +124,11 @@ class DirectReads:
         return ended.acquire(True, TURN_SECONDS)
 
     def allows_inside(self, wanted: ReadLevel | None) -> bool:
-        """Whether a command may read the data of the running read, given its own level.
+        """Whether a command that this thread sends during a direct read may use the present data.
 
-        It may come from a signal handler, so it cannot inherit the read's level. If it comes from
-        the read itself, repeating that in the serving thread gives the usual answer.
+        It may come from a signal handler, so the data must be current by its own read level. If
+        they are not, the command is refused. The outer read may have been the sender, so we discard
+        its result too, and it runs again in the serving thread.
         """
         level: ReadMode = self._queue.default if wanted is None else self._queue.level(wanted)
         if level.is_current is not None and level.is_current():
@@ -127,7 +137,7 @@ class DirectReads:
         return False
 
     def _find(self, name: str) -> DirectRead | None:
-        """A command by its name. A new name is looked up for the next time."""
+        """Return a cached read. On a miss, return None and have the serving thread look it up."""
         if self._table_version == self._dispatch_table.version and name in self._reads:
             return self._reads[name]
         with contextlib.suppress(RuntimeError):  # the loop is closed
@@ -157,6 +167,7 @@ class DirectReads:
             return False
         if self._front.monitors and self._front.workers:  # only the serving thread can show it
             return False
+
         gate = self._gate
         if gate.router is not None or gate.admit(self._caller, read.command, words) is not None:
             return False
@@ -166,6 +177,7 @@ class DirectReads:
             return False
 
     def _read(self, level: ReadMode, read: DirectRead, words: Words) -> Future | None:
+        """Run a read under both locks. Returns None if the serving thread has to repeat it."""
         queue = self._queue
         command = read.command
         began_ns = queue.steady_ns()
@@ -177,23 +189,28 @@ class DirectReads:
             return None
         if self._must_repeat:
             return None
+
         ended_ns = queue.steady_ns()
         self._count(level, command, words, ended_ns - began_ns)
         command.stats.missed += value is None
         if ended_ns - began_ns > SLOW_NS:
             read.fines += SLOW_FINE
+
+        # A burst is a series of reads with no gap longer than PAUSE_NS. `run` ends a long one.
         if began_ns - self._ended_ns > PAUSE_NS:
             self._burst_ns = 0
             self._ended_ns = began_ns
         self._burst_ns += max(ended_ns - self._ended_ns, READ_NS_MIN)
         self._ended_ns = ended_ns
+
+        # If this is set, awaiting the future lets the caller's other tasks run first.
         gives_way = began_ns - self._gave_way_ns > PAUSE_NS
         if gives_way:
             self._gave_way_ns = began_ns
         return CompletedFuture(words, value, gives_way)
 
     def _perform(self, command: BoundCommand, words: Words) -> object:
-        """Like `perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
+        """Return the read's value or error. Ctrl-C and a signal handler's exit are raised."""
         try:
             return self._context.run(command.function, self._host, copy_command(words))
         except RaftException as error:

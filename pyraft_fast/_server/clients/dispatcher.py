@@ -68,7 +68,9 @@ class Dispatcher:
         if not was_last:
             self.handle_input(len(data))
             return
-        # No other client is likely to share its batch or its round, so do not wait for a turn.
+
+        # The previous input came from this client too, so no other is likely to share its
+        # batch or round. We send those right away, instead of at the end of the turn.
         sends = not front.proposer.is_delegated and front.proposer.take_turn()
         asks = front.read_queue.take_turn()
         try:
@@ -107,7 +109,11 @@ class Dispatcher:
         self.pump()
 
     def _limit_input(self, size: int) -> None:
-        """Refuse a client that sends too much ahead, and discard its input until it reads that."""
+        """Bound the input that piles up while this client's commands cannot be dispatched.
+
+        Above the limit, the client gets an error and is closed. It may read that error only after
+        it has sent everything, so we keep receiving, and discard the bytes.
+        """
         client = self.connection
         bytes_max = min(bounds.input_bytes_max, self._front.limits.input_bytes_max)
         if not client.closing and self.input.parser.pending > bytes_max:
@@ -120,13 +126,14 @@ class Dispatcher:
                 client.reply(error)
             else:
                 client.parked.dismiss(error)
+
         if client.closing:
             self.input.discard(size)
         else:
             self.input.postpone()
 
     def pump(self) -> None:
-        """Dispatch what has arrived, as far as it may be, and write the answers."""
+        """Dispatch commands until one has to wait, and write the answers that are ready."""
         client = self.connection
         had_output = len(client.out) > 0
         if not (client.blocked or client.closing or client.writing_paused):
@@ -134,6 +141,7 @@ class Dispatcher:
                 self._dispatch()
             except ProtocolError as error:
                 self._refuse_input(error)
+
         # A client that has sent EXEC is not waiting for OK and QUEUED, so do not wake it for them.
         if client.answered < self._exec_answer and not had_output:
             client.flush_with_next_answer()
@@ -156,17 +164,25 @@ class Dispatcher:
             client.close()
 
     def _dispatch(self) -> None:
+        """Parse and run commands in chunks, until none is left or the client has to wait.
+
+        Raises ProtocolError when it reaches invalid input.
+        """
         client = self.connection
         was_held = self.input.is_held
         if was_held:
             self.input.end_hold()
         throttled_at = self._throttled_at
         self._throttled_at = 0.0
+
         while True:
             commands = self.input.pop_held() if self.input.held else self._pull()
             if not commands:
                 return
             taken = self.run(commands)
+
+            # Time at the gate counts toward a command's timeout, and so does time behind a full
+            # window during an outage. Otherwise the client would wait for two timeouts in a row.
             if (
                 was_held
                 and taken
@@ -175,6 +191,7 @@ class Dispatcher:
                 self._front.reader.backdate(client.caller.waits_since)
             if throttled_at and self._front.proposer.is_stuck():
                 self._front.reader.backdate(throttled_at)
+
             if client.closing:
                 return
             if taken < len(commands):
@@ -185,6 +202,7 @@ class Dispatcher:
                 if not client.waiting:  # its reads ran at once; the other clients come first now
                     self._front.loop.call_soon(self.pump)
                 return
+
             if len(client.out) > bounds.output_bytes_pause:
                 client.flush()
                 if client.writing_paused:
@@ -225,6 +243,8 @@ class Dispatcher:
             if client.is_packed and not (words := self._unpack(words)):
                 taken += 1
                 continue
+
+            # Find the command, and ask the gate.
             added_bytes = proposer.added_bytes
             command = self._find(words[0])
             if (command is None or command.has_subcommands) and self._respell(words):
@@ -242,10 +262,15 @@ class Dispatcher:
                     if client.closing:
                         break
                     continue
+
+            # A script may be wrapped with its user's name. Monitors see it as it was sent.
             sent = words
             if client.caller.is_restricted or front.translate is not None:
                 command, words = client.permissions.signed(client, command, words)
             command = self._variant_of(command, words)
+
+            # Pass it on. `run_joined` runs the earlier reads that need no round, so that they are
+            # out of the way before a write or a command that runs alone.
             if client.transaction is not None and isinstance(client.transaction, Transaction):
                 transaction = client.transaction
                 if transaction.has_writes:
@@ -254,7 +279,7 @@ class Dispatcher:
                     break
                 if client.transaction is not transaction:
                     group = self._end_transaction(transaction, group)
-            elif client.transaction is not None:
+            elif client.transaction is not None:  # a RESP2 subscriber
                 client.transaction.accept(client, command, words)
             elif command.read:
                 group = self._read(command, words, group)
@@ -279,11 +304,13 @@ class Dispatcher:
             taken += 1
             self._window.add(command, proposer.added_bytes - added_bytes)
             self._report(command, sent)
+
             is_full = len(client.out) > bounds.output_bytes_pause or (
                 command.write and proposer.flow.is_full
             )
             if is_full or client.closing or client.blocked:
                 break
+
         front.stats.count_commands(taken)
         reader.run_joined(client, group)
         return taken
@@ -291,14 +318,17 @@ class Dispatcher:
     def _end_transaction(
         self, transaction: Transaction, group: ReadGroup | None
     ) -> ReadGroup | None:
-        """Follow up on the command that has ended a transaction. Returns the group for reads."""
+        """Queue an ended transaction if it runs as one read. Returns the next read's group."""
         if transaction.read is not None:
             group = self._read(transaction.read, exec_words(transaction), group)
         self._exec_answer = self.connection.answered + self.connection.waiting
         return group
 
     def _variant_of(self, command: BoundCommand, words: list[str]) -> BoundCommand:
-        """The variant of a command for words that decide whether it blocks or runs in steps."""
+        """Choose the form of a command that suits its arguments.
+
+        For example, XREAD blocks only with BLOCK, and DUMP runs in steps only for a large value.
+        """
         if command.waits_if is not None:
             return command.chosen_by(words)
         if (
@@ -317,7 +347,10 @@ class Dispatcher:
             monitor.show(self.connection, words)
 
     def _find(self, name: str) -> Any:
-        """The command with this name, or None."""
+        """Return the command for the client's database, or for the one selected inside MULTI.
+
+        Returns None for an unknown name.
+        """
         client = self.connection
         if client.transaction is not None and isinstance(client.transaction, Transaction):
             transaction = client.transaction
@@ -327,7 +360,7 @@ class Dispatcher:
         return client.dispatch_table.find(name, client.target) if command is None else command
 
     def _respell(self, words: list[str]) -> bool:
-        """Give a RAFT command its real name, in place. Returns whether it had the other one."""
+        """Replace `RAFT X` or `RAFT.X` by its real spelling, in place. Returns whether it did."""
         real = respelled(words)
         # The other spelling must not bring back a command that `rename-command` has hidden.
         if real is None or real[0] in self._front.host.store.databases.users.renames:
@@ -351,15 +384,19 @@ class Dispatcher:
         return self._find(name)
 
     def _refuse(self, command: BoundCommand | None, words: list[str], error: RaftException) -> None:
+        """Answer a command with the gate's error, and apply the side effects of that refusal."""
         client = self.connection
         if (command is None or not command.least <= len(words) <= command.most) and is_http(words):
+            # The body of an HTTP request must not be run as commands.
             client.close()
             error = http_error()
         elif command is not None and command.name == "select" and words[1:] != ["0"]:
             client.deselect()
+
         error = transactions.refused(client, command, error)
         if client.dispatch_table is not self._front.dispatch_table:
             client.dispatch_table.advance(words[0].lower())
+
         if command is None:
             self._front.dispatch_table.unknown.refuse(error)
         else:
@@ -369,9 +406,11 @@ class Dispatcher:
     def _read(
         self, command: BoundCommand, words: Words, group: ReadGroup | None
     ) -> ReadGroup | None:
+        """Let a read piggyback, or queue it for a round. Returns the next read's group."""
         client = self.connection
         front = self._front
         command.stats.calls += 1
+
         # After RPUSH has woken a client, LLEN must not count the element that this client gets.
         if front.promised and not (
             client.is_packed
@@ -379,6 +418,7 @@ class Dispatcher:
             or client.caller.reads_locally
         ):
             front.proposer.follow(client)
+
         if front.proposer.may_piggyback(client):
             front.proposer.piggyback(client, command, words)
             return group

@@ -1,4 +1,9 @@
-"""The front of a node: the register of its clients, and the parts that they share."""
+"""The front of a node: the register of its clients, and the parts that they share.
+
+Each connection keeps a reference to the one `Front`, and reaches the gate, the proposer and the
+reader through it. In the other direction, the node uses it to act on all clients at once: to retry
+those that had to wait, close idle ones, or drop all replies after a failure.
+"""
 
 from __future__ import annotations
 
@@ -59,8 +64,8 @@ class Stats:
 class Front:
     """The parts that all clients share. Loop thread only.
 
-    `flush_soon` settles the origins that have answers at the end of the turn. `members` returns the
-    cluster's membership. Clients' ids follow `last_id`.
+    `flush_soon` schedules `proceed` for all requesters that were woken. `members` returns the
+    cluster's membership. The first client gets the id `last_id + 1`.
     """
 
     def __init__(
@@ -83,27 +88,29 @@ class Front:
         self.read_queue = reader.read_queue
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
         self.calls = CallQueue(loop, dispatch_table, reader, self.retry_later)
+
         self.clients: dict[int, Client] = {}  # by id; see also `connection.connections_of`
         self.workers: dict[WorkerClient, None] = {}  # a web server's other workers
         self.held: dict[Client, None] = {}  # by the gate, or because the proposer is full
         self.monitors: dict[Client, None] = {}
-        self.promised: dict[Key, int] = {}  # keys that waiting clients are taking from
+        self.promised: dict[Key, int] = {}  # by key: blocked commands whose pop is in flight
         self.translate: Callable[[list[list[str]]], None] | None = None  # for `rename-command`
         self.members = members
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
         self.is_parting = False  # the node stops: a refusal also ends its connection
-        self.is_cut_off = False  # for so long that waiting clients were disconnected
+        self.is_cut_off = False  # from the majority, for so long that clients were sent away
         self.clock = loop.time()  # advances once a second
         self._ids = last_id
         self._last_heard = 0
+
         self.clients_max = CLIENTS_MAX
         self.limits = BufferLimits(loop)
         self.subscriber_bytes_max = SUBSCRIBER_BYTES_MAX
         self.memory = ClientMemory(self.clients, loop, on_evicted=self.stats.count_eviction)
 
     def limit_clients(self, settings: Settings) -> None:
-        """Take over the limits on the number of clients and on their memory."""
+        """Apply the configured limits on the number of clients and on their memory."""
         self.clients_max = settings.clients_allowed
         self.memory.bytes_max = settings.clients_bytes_max
         self.limits.choose(settings)
@@ -130,7 +137,10 @@ class Front:
         return self._ids
 
     def hear(self, sender_id: int) -> bool:
-        """Note that a sender's input has arrived. Returns whether it also sent the input before."""
+        """Record input from a sender. Returns whether the previous input came from it too.
+
+        Such a sender is probably the only active one, so its batch need not wait for others.
+        """
         was_last = self._last_heard == sender_id
         self._last_heard = sender_id
         return was_last
@@ -162,7 +172,7 @@ class Front:
         self.flush_soon()
 
     def halt(self, reason: str) -> None:
-        """The node's state may be wrong, so no answer that came from it may leave."""
+        """Drop all unsent answers and abort all connections, because our data may be wrong."""
         error = Uncertain(f"{reason}; the command may have been executed")
         senders: list[Requester | Client | WorkerClient] = [
             *self.proposer.senders_to_flush,

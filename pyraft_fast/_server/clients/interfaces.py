@@ -25,7 +25,7 @@ ConnectionT_contra = TypeVar("ConnectionT_contra", contravariant=True)
 
 
 class Client(Protocol):
-    """See `connection.Connection`."""
+    """A `Connection`, as far as `Front` and the limits need it to measure, wake and close it."""
 
     id: int
     info: ClientInfo
@@ -46,7 +46,7 @@ class Client(Protocol):
 
 
 class WorkerClient(Protocol):
-    """See `workers.WorkerConnection`."""
+    """A `WorkerConnection` from another process of a web server, which `Front` has to close."""
 
     fd: int
 
@@ -55,7 +55,7 @@ class WorkerClient(Protocol):
 
 
 class Authorizer(Protocol[ConnectionT_contra]):
-    """See `permissions.Permissions`."""
+    """Logs a connection in, and adds its user to its scripts. `Permissions` implements it."""
 
     users: Users
 
@@ -70,7 +70,7 @@ class Authorizer(Protocol[ConnectionT_contra]):
 
 
 class WatchKeeper(Protocol[ConnectionT]):
-    """See `watches.ClientWatches`."""
+    """Keeps each client's WATCH, and logs its conditional EXEC. `ClientWatches` implements it."""
 
     by_client: dict[ConnectionT, WatchEntry]
 

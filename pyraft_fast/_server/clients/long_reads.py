@@ -15,9 +15,15 @@ from pyraft_fast.future import Future
 
 
 def in_steps(command: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundCommand:
-    """A command that blocks its connection until the read `command` has built its answer."""
+    """Wrap the read `command`, so that its handler may return a future.
+
+    A connection cannot wait for a future among its pipelined reads. So the wrapper is neither a
+    read nor a write: it runs alone, submits the real read as a `Call`, and blocks the connection on
+    that call's future.
+    """
 
     def read(node: Context, words: Words) -> object:
+        # Without this flag, as in a transaction, the handler builds its whole answer at once.
         node.store.background_jobs.may_answer = True
         try:
             return command.function(node, words)

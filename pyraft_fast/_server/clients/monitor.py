@@ -1,4 +1,9 @@
-"""SLOWLOG, LATENCY and MONITOR. Replies match Redis 7.2."""
+"""SLOWLOG, LATENCY and MONITOR, which show an operator what this node is busy with.
+
+The first two report what `slow_log` has recorded. MONITOR streams clients' commands at dispatch,
+without its secrets. It does not show the writes that arrive from other nodes through the log.
+Replies match Redis 7.2.
+"""
 
 from __future__ import annotations
 
@@ -133,6 +138,7 @@ def latency(connection: Connection, words: Words) -> Reply:
 
 
 def _histograms(connection: Connection, names: list[str]) -> Map:
+    """Return the commands' run times in Redis' buckets, which end at 1, 2, 4, ... microseconds."""
     command_stats = connection.front.dispatch_table.command_stats
     found = Map()
     for name in names or sorted(command_stats):
@@ -182,7 +188,7 @@ def _line(text: str) -> PubSubMessage:
     """Encode a line for monitors. It is a simple string in both protocols."""
     message = PubSubMessage()
     line = bytearray(f"+{text}\r\n".encode())
-    message.encoded = [None, None, line, line]
+    message.encoded = [None, None, line, line]  # indexed by RESP version
     return message
 
 
@@ -209,7 +215,11 @@ def show_worker_call(front: Front, target: int, words: Words) -> None:
 
 
 def show_own_call(front: Front, words: Words) -> None:
-    """The worker that has the node shows its calls to machines, as the other workers do."""
+    """Send this process's own call of a machine to all monitors, if other workers are connected.
+
+    One worker of a web server runs the node. Without this, a monitor would see the calls of all
+    workers but that one.
+    """
     if not front.workers or source_of(words) is not PROGRAM:
         return
     if not unwrapped(words)[0].startswith("zookeeper."):  # that port's traffic, with its passwords

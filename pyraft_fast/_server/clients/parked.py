@@ -1,4 +1,9 @@
-"""The future of a command that may wait indefinitely."""
+"""The future of a command that may wait indefinitely, such as BLPOP, WAIT or SYNC.
+
+An ordinary future completes by itself. These commands must also end when their client disconnects,
+or on CLIENT UNBLOCK. So a connection keeps such a future as `parked`, and ends it through the
+methods below. The subclasses are in `waiters`, `replicas` and `rdb_export`.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +24,14 @@ class ParkedReply(Future):
         raise NotImplementedError
 
     def dismiss(self, answer: object) -> None:
-        """Like `leave`, for a caller that stays. It still gets the result of a write under way."""
+        """End the wait with `answer`, for a caller that is still there.
+
+        If a pop is in flight for that caller and finds an element, it gets the element instead.
+        """
         self.leave(answer)
 
     def expect_connection(self) -> None:
-        """Its answer is only encoded, and so may hold raw texts."""
+        """Note that the answer goes to a socket, so its strings need not be decoded for Python."""
 
     def outlast_outages(self) -> None:
-        """Begin to wait even if the node has no majority now."""
+        """Ask the command to wait, instead of failing with CLUSTERDOWN, if there is no majority."""

@@ -53,7 +53,7 @@ class ClientIdentity(Caller):
         super().__init__(LOADING_WAIT_SECONDS)
         self.is_client = True
         self.reads_locally = connection.read_mode is connection.front.read_queue.local
-        self.provisional: str | None = None  # its rules, if they may have been out of date
+        self.provisional: str | None = None  # its user's rules, if it logged in before catch-up
         self.proof: ProofState | None = None  # that it is a node of another group
         self._permissions = permissions
         # A cycle would keep closed connections in `used_memory` until the next collection.
@@ -121,6 +121,7 @@ class Permissions:
         return NO_REPLY
 
     def _deny_password(self, connection: Connection, words: Words) -> None:
+        """Record a failed AUTH or HELLO in the ACL LOG."""
         name = words[0].lower()
         options = [word.upper() for word in words]
         at = options.index("AUTH", 1) + 1 if name == "hello" else 1
@@ -145,7 +146,12 @@ class Permissions:
         )
 
     def review(self) -> None:
-        """The users are current now: undo what was granted under rules that have changed."""
+        """Check the logins from before the node caught up, now that it knows the current users.
+
+        A client may have used a password that had been revoked meanwhile. So if its user's rules
+        have changed, it is closed. One that has sent no connection command, such as AUTH, merely
+        starts again as a new client.
+        """
         for connection in list(connections_of(self._front).values()):
             caller = connection.caller
             granted, caller.provisional = caller.provisional, None
@@ -159,16 +165,18 @@ class Permissions:
     def check(
         self, connection: Connection, command: Signature, words: Words
     ) -> RaftException | None:
-        """The error for a command that a client's user may not run, or None."""
+        """Return the error for a command that the user may not run, or None. Updates ACL LOG."""
         caller = connection.caller
         plan = self._plan(caller.user, command)
         if (plan is not None and plan.allows(words)) or not caller.is_authenticated:
             return None
+
         denial = self._denial(caller.user, words)
         if denial is None and command.name == "cluster" and self._front.gate.router is None:
             return refuse_probe(connection.info.lib_name, caller.user, words)
         if denial is None or (caller.is_queueing and denial.about == OPTION):  # EXEC reports that
             return None
+
         in_multi = isinstance(connection.transaction, Transaction)
         if denial.about != OPTION:
             where = MULTI if in_multi else TOPLEVEL
@@ -179,9 +187,14 @@ class Permissions:
         return refused(denial, caller.user.name)
 
     def _plan(self, user: User, command: Signature) -> Plan | None:
+        """Return the cached quick check of one command for one user, if there is one.
+
+        A plan can only allow a call. All other calls get the full check in `_denial`.
+        """
         version = self._front.dispatch_table.version
         if user.plans is None or user.plans[0] != version or len(user.plans[1]) >= PLANS_MAX:
             user.plans = version, {}
+
         plans: dict[str, Plan | None] = user.plans[1]
         if command.name not in plans:
             found = self._catalogue.look_up(command.name) if command.read or command.write else None
@@ -200,9 +213,12 @@ class Permissions:
             if words[1] != signature_of(self.users, user):
                 return Denial(COMMAND, 0, words[0].lower())
             words = words[WRAPPED_AT:]
+
         spec = self._catalogue.find(words)
         if spec is None or not self._catalogue.fits(words):
             return None  # it will be refused
+
+        # An option such as SORT's BY reads keys by a pattern, so it needs access to all keys.
         denial = user.denial(spec, words)
         option = denial is None and spec.pattern_option and spec.pattern_option(words)
         if option and not user.may_read_all(spec, words):
@@ -212,13 +228,17 @@ class Permissions:
     def signed(
         self, connection: Connection, command: BoundCommand, words: Words
     ) -> tuple[BoundCommand, Words]:
-        """Add the user's name to a script. Other commands are returned as they are."""
+        """Wrap a script with its user's name, so that every node can check the script's calls.
+
+        Returns the command and words to dispatch. Other commands are returned as they are.
+        """
         if not command.spec.runs_script and command.name != ONCE:
             return command, words
         envelope, inner = split_envelope(words)
         wrapper = wrapper_of(inner[0].lower())
         if not wrapper:
             return command, words
+
         user = connection.caller.user
         signature = signature_of(self.users, user)
         words = wrap(envelope, [wrapper, signature, *inner])
@@ -238,6 +258,7 @@ class Permissions:
             if user is None:
                 self._close(connection)
                 continue
+
             caller.user = user
             caller.is_restricted = not user.allows_all
             # A node that replays its log passes through old rules, which must let nobody in.
@@ -256,6 +277,7 @@ class Permissions:
             for name in those
         ):
             self._close(connection)
+
         parked = connection.parked
         if parked is not None and parked.cmd:
             denial = self._denial(user, [as_text(word) for word in parked.cmd])

@@ -1,4 +1,8 @@
-"""The client ports: plain, TLS, or one of each."""
+"""Serves clients on a node's listening sockets, each either plain or with TLS.
+
+A listener uses TLS if its port is `--tls-port`. If that is the main port too, there is no plain
+access. Certificates are reloaded when their files change, so renewing one needs no restart.
+"""
 
 from __future__ import annotations
 
@@ -51,6 +55,7 @@ class Ports:
         self._loop = loop
         self._settings = settings
         self._silent_until = 0.0
+
         self._context: Reloadable[ClientContexts] | None = None
         if settings.tls_port:
             self._context = Reloadable(
@@ -66,6 +71,7 @@ class Ports:
             self._handshakes = PendingHandshakes(
                 loop, min(HANDSHAKES_MAX, files_max // 2), HANDSHAKE_SECONDS_MAX
             )
+
         is_plain = settings.tls_port != settings.port
         self._ports = [make_port(loop, listener, self._plain if is_plain else self._secured)]
         for other in others:

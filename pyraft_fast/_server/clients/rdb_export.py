@@ -83,6 +83,8 @@ class Export(ParkedReply):
         self._child: ForkedChild[BinaryIO] | None = None
         self._watch: StallWatch | None = None
         self._warning = mmap.mmap(-1, WARNING_BYTES_MAX)  # the child writes it, as one line
+
+        # Only the wait for current data matters here, not the answer of the read.
         read = Call(["raft.clock"], 0, Future())
         read.read_mode = connection.front.read_queue.strict
         read.future.add_serving_callback(lambda done: self._loop.call_soon(self._start, done.value))
@@ -90,11 +92,13 @@ class Export(ParkedReply):
         connection.front.flush_soon()
 
     def _start(self, read: object) -> None:
+        """Fork the child that writes the file, unless the read failed or the client has left."""
         front = self._connection.front
         error = read if isinstance(read, RaftException) else front.gate.unavailable()
         if error is not None or self.done():
             self.set(error)
             return
+
         write = partial(_write, front.host.store, front.host.settings.export_format, self._warning)
         try:
             with front.host.data_lock:
@@ -111,6 +115,7 @@ class Export(ParkedReply):
         self.leave(NO_REPLY)
 
     def _forward(self, pipe: int) -> None:
+        """Send the next piece. If the client is behind, stop reading, which stalls the child."""
         if self._watch is not None:
             self._watch.note_progress()
         piece = os.read(pipe, PIECE_BYTES)
@@ -122,6 +127,7 @@ class Export(ParkedReply):
             self._resume(pipe, self._loop.time() + IDLE_SECONDS)
 
     def _resume(self, pipe: int, deadline: float) -> None:
+        """Poll until the client has read enough to go on, or disconnect it at `deadline`."""
         if self.done():
             return
         if not self._connection.writing_paused:
@@ -133,14 +139,17 @@ class Export(ParkedReply):
 
     def leave(self, answer: object) -> None:
         """End the transfer, whether or not it is complete, and close the connection."""
+        # Once the file has begun, the client would take any reply for a part of it.
         if not self.set(answer if self._child is None else NO_REPLY):
             return
+
         if self._watch is not None:
             self._watch.cancel()
         if self._child is not None:
             self._loop.remove_reader(self._child.channel.fileno())
             # A large process takes a while to end.
             threading.Thread(target=self._child.close, daemon=True).start()
+
         if warning := self._warning.readline().rstrip(b"\0\n"):
             logger.warning("%s", warning.decode(errors="replace"))
         self._warning.close()
@@ -167,7 +176,10 @@ def _supported(entries: Iterable[Entry], warning: mmap.mmap) -> Iterator[Entry]:
 
 
 def _write(store: Store, form: str, warning: mmap.mmap, file: BinaryIO) -> int:
-    """The child. If the node dies, the next write fails and ends it."""
+    """In the child: write the framed file to the pipe, and return the exit status.
+
+    If the node dies, the next write fails, which ends the child too.
+    """
     detach(file.fileno())
     marker = secrets.token_hex(20).encode()
     entries = rdb_entries(
@@ -176,8 +188,9 @@ def _write(store: Store, form: str, warning: mmap.mmap, file: BinaryIO) -> int:
         lambda number, key: key in store.databases.enter(number).data,
     )
     supported = _supported(entries, warning)
+
     file.write(b"$EOF:%s\r\n" % marker)
-    # Only the deadlines of fields have no format that both Redis and Valkey read.
+    # Redis and Valkey read the same format, unless some hash fields have a time to live.
     must_choose = any(database.fields.deadlines_ms() for database in store.databases.selectable())
     file.writelines(write_file(supported, must_choose and form == "valkey"))
     file.write(marker)

@@ -1,4 +1,9 @@
-"""Formats commands for SLOWLOG and MONITOR: passwords are redacted and long words cut."""
+"""Formats commands for SLOWLOG and MONITOR: passwords are redacted and long words cut.
+
+Operators see other clients' commands there, and must not learn secrets from them. Callers apply
+`without_secret_arguments` for the commands of machines, and then `shortened`, which also hides the
+passwords in built-in commands.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +31,7 @@ _FORMS: Final = [
     _NAMED.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}") for byte in range(256)
 ]
 
-# See `Executor.secrets`.
+# By the name of a machine's command: whether the argument at a position, from 1, is secret.
 SecretParameters: TypeAlias = Mapping[str, Callable[[int], bool]]
 
 
@@ -50,6 +55,7 @@ def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[s
     if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):  # it may hold users
         words = [*words[:-1], REDACTED]
     texts = [text_of(word) for word in words]
+
     name = texts[0].lower() if texts else ""
     if name == "auth":
         return [texts[0], *[REDACTED] * (len(texts) - 1)]
@@ -77,7 +83,7 @@ def shortened(words: Words, words_max: int, length_max: int) -> list[str]:
 def _beginning(word: Any, length_max: int) -> str:
     """The text of a word, cut short.
 
-    The rest of a large argument is never formatted, which took a quarter of an import's time.
+    The rest of a large argument is never formatted, because that would slow down bulk loads.
     """
     if isinstance(word, bytes) and len(word) > length_max:
         return f"{word[:length_max]!r}... ({len(word) - length_max} more bytes)"

@@ -1,4 +1,7 @@
-"""WAIT and WAITAOF for clients, which may ask for more copies than a majority guarantees.
+"""WAIT and WAITAOF, for clients that ask for more copies than a majority guarantees.
+
+Among five nodes, an acknowledged write is on at least three. So `WAIT 2 0`, which asks for two
+replicas, is answered at once, while `WAIT 4 0` has to wait for the slowest node.
 
 Only the leader knows how far the other nodes are. A follower reports no replicas in INFO, and
 answers with the number that is guaranteed.
@@ -45,14 +48,19 @@ class Replication(ParkedReply):
             asked.add_serving_callback(lambda done: self._loop.call_soon(self._count, done))
 
     def _count(self, asked: Future) -> None:
+        """Count the copies in a status from consensus, and then answer or poll again."""
         status, wanted = asked.value, self._wanted
         if not isinstance(status, dict) or "commit" not in status:
             self.leave(self.otherwise)
             return
+
+        # The first commit index stays the goal, or steady writes would keep moving it. `stable` is
+        # how far our own log is on disk, and `match` how far a peer has it.
         index = self._index = status["commit"] if self._index is None else self._index
         matches = [peer["match"] for peer in status["peers"] if "match" in peer]
         wanted.count(status["stable"] >= index, [match >= index for match in matches])
         self.otherwise = wanted.reply()
+
         left_seconds = self._until - self._loop.time()
         if wanted.is_met or left_seconds <= 0:
             self.leave(self.otherwise)

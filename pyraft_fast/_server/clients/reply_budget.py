@@ -3,6 +3,9 @@
 A read can wait until its client has read the earlier answers. A write cannot: once it is in the
 log, its answer exists. So before a write is queued, we estimate how large its answer will be, and
 hold it back if too much is due already.
+
+For example, 1,000 pipelined GETDELs of 1 MB each take a few kilobytes to send, and would produce a
+gigabyte of output. A write that is held back is tried again when earlier ones are answered.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a single-key write is
 
 
 class ReplyBudget:
-    """The budget of one connection, which is the `origin` in each call."""
+    """The budget of one connection. Its methods take that connection as their first argument."""
 
     def __init__(self, host: Host, proposer: Proposer) -> None:
         self._host = host
@@ -43,11 +46,16 @@ class ReplyBudget:
         times = 1
         if origin.waiting == 0:
             self.due_bytes = 0
+
+        # To save time on commands such as `LPOP key`, we estimate one in four, and count it four
+        # times.
         if len(words) == 2:
             self.unestimated += 1
             if self.unestimated < ESTIMATED_ONE_IN:
                 return True
             times = ESTIMATED_ONE_IN
+
+        # With nothing in flight, a write of any size is admitted, or it would wait for ever.
         reply_bytes = times * self._reply_bytes(command, words)
         if origin.waiting and self.due_bytes + reply_bytes > bounds.due_bytes_max:
             return False
@@ -56,7 +64,7 @@ class ReplyBudget:
         return True
 
     def admits_all(self, origin: Requester, commands: list[tuple[BoundCommand, list[str]]]) -> bool:
-        """Whether a transaction can join the open batch, as `admits` decides for one write."""
+        """Reserve room for a transaction's replies. Returns False if it cannot be pipelined."""
         writes = reply_bytes = 0
         for command, words in commands:
             writes += command.write
@@ -64,6 +72,7 @@ class ReplyBudget:
                 reply_bytes += self._reply_bytes(command, words)
         if not writes:
             return True
+
         if origin.queued_count + len(commands) - writes > self._proposer.piggybacks_left(origin):
             return False
         if origin.waiting:
@@ -74,6 +83,7 @@ class ReplyBudget:
         return True
 
     def _reply_bytes(self, command: BoundCommand, words: list[str]) -> int:
+        """Estimate a reply's size from the present data. Returns 0 if that is not possible."""
         try:
             return (
                 0 if command.estimate_reply is None else command.estimate_reply(self._host, words)

@@ -1,4 +1,7 @@
-"""Publishes Sentinel's events about the leader and the members to this node's subscribers.
+"""Publishes Redis Sentinel's events, such as `+switch-master`, to this node's subscribers.
+
+Clients that are configured for Sentinel follow a failover by these events. Each node acts as a
+sentinel, and presents the leader as the master and the other members as its replicas.
 
 A new leader is announced after one second. Until then, clients that lost the old leader are still
 searching, and ioredis gives up for good if the message arrives meanwhile. The delay does no harm,
@@ -38,7 +41,7 @@ class SentinelEvents:
         self._down: set[str] = set()
 
     def role_changed(self, role: RoleStatus) -> None:
-        """Record the leader. This node counts only once clients see it lead (`roles.shown`)."""
+        """Record the leader's address. Our own counts only once our role says "leader" too."""
         is_known = role.leader_nid and role.leader_addr
         if is_known and (role.leader_nid != self._nid or role.role == "leader"):
             self._is_new |= role.leader_addr != self._leader
@@ -60,6 +63,7 @@ class SentinelEvents:
             self._publish(SWITCH, f"{self._name} {_place(self._announced)} {_place(self._leader)}")
             self._announced = self._leader
         self._is_new = False
+
         down = {str(peer["nid"]) for peer in peers if is_down({}, peer)}
         for nid in sorted(down ^ self._down):
             member = (self._members or {}).get(nid)

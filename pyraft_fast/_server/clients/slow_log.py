@@ -1,4 +1,10 @@
-"""Records slow commands for SLOWLOG, and the slowest of each second for LATENCY."""
+"""Records slow commands for SLOWLOG, and the slowest of each second for LATENCY.
+
+While a handler runs, all clients of its node wait, so operators need to find the slow ones. The
+`Stopwatch` times the handlers, and reports those above the lower of two thresholds:
+`slowlog-log-slower-than` and `latency-monitor-threshold`. `monitor` has the commands that show
+them.
+"""
 
 from __future__ import annotations
 
@@ -77,6 +83,7 @@ class SlowLog:
                 )
             )
             self._count += 1
+
         if took_ns >= self._event_ns:
             took_ms = took_ns // NS_PER_MS
             self.worst_ms = max(self.worst_ms, took_ms)

@@ -3,6 +3,12 @@
 Users are replicated state, so a node knows them only when it has caught up with the log. Until then
 no client can write, or change the cluster. Operators must still be able to inspect a node that
 replays a long log or finds no majority. For that the node keeps a copy of the users in a file.
+
+Suppose a password was revoked in entry 900, and the node has replayed 500 entries. The users in its
+data would still accept that password, and those in the copy do not.
+
+The file holds `[cluster id, rules]`. The rules are None if they were too large, or have changed
+since the last save. A node that starts with such a file allows nothing until it has caught up.
 """
 
 from __future__ import annotations
@@ -50,7 +56,7 @@ class StartupAccess:
         self.close()
 
     def begin(self) -> None:
-        """The node has loaded its own snapshot. Until now, `allows` has refused everything."""
+        """Start the grace period, once our own snapshot is loaded. Nothing runs until it ends."""
         self._grace_until = self._loop.time() + GRACE_SECONDS
         self.use_copy()
 
@@ -65,15 +71,24 @@ class StartupAccess:
                 self._is_outdated = True
 
     def allows(self, words: Words, is_local_read: bool = False) -> bool:
-        """Whether a command may run under the users as this node last knew them."""
+        """Whether a command may run under the users as this node last knew them.
+
+        A command's spec says whether it is `harmless`, as AUTH is, or `leaderless`: needed to
+        inspect a node that cannot catch up.
+        """
         if self._is_outdated or self._loop.time() < self._grace_until:
             return False
+
         spec = SPECS.get(str(words[0]).lower(), UNDESCRIBED).chosen_by(words)
+
+        # There is a leader, so the node should be current soon, unless it has stalled in front of
+        # an entry that its program cannot run.
         if self._roles.current.serving:
             is_stuck = bool(self._stall)  # it may never catch up without an operator
             return self.has_copy and (spec.harmless or (is_stuck and spec.leaderless))
         if not self.has_copy:  # it has yet to meet its cluster
             return spec.harmless
+
         # A node that reaches no leader cannot learn more, so it runs what concerns itself alone.
         return is_local_read or spec.harmless or spec.leaderless
 
@@ -86,7 +101,7 @@ class StartupAccess:
         return Loading(f"{text}; try again soon, or ask another node"), CATCH_UP_WAIT_SECONDS
 
     def close(self) -> None:
-        """The node is behind the cluster, so its users may be out of date."""
+        """Make the gate consult `allows`, because the node is behind the cluster."""
         self.save()
         self._users.are_current.clear()
         self._gate.startup = self
@@ -101,7 +116,10 @@ class StartupAccess:
         self.save()
 
     def users_changed(self) -> None:
-        """Void the copy at once. `save` renews it within a second, however many changes follow."""
+        """Invalidate the copy at once, so that a crash cannot bring a revoked password back.
+
+        `save` renews it within a second, however many changes follow.
+        """
         if self._users.are_current.is_set() and not self._is_outdated:
             self._is_outdated = True
             if not write_small(self._path, [self._cluster, None], self._disk):

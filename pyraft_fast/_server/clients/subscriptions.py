@@ -108,6 +108,8 @@ def describe(subscriber: Subscriber | None) -> str:
 def subscribe(connection: Connection, words: Words) -> RawReply:
     front = connection.front
     connection.block()
+
+    # While we catch up, `held` collects the messages that this node's clients publish.
     channels_of(connection).held[connection] = []
     front.reader.catch_up().add_serving_callback(
         lambda done: front.loop.call_soon(_begin, connection, words, done.value)
@@ -128,15 +130,20 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
     if len(held) > HELD_MESSAGES_MAX:
         connection.cut()
         return
+
+    # Without a leader nothing is published, so a node that was current ignores CLUSTERDOWN.
     error = connection.front.gate.unavailable()
     if not isinstance(caught_up, RaftException):
         channels.is_current = True
     elif not (isinstance(caught_up, ClusterDown) and channels.is_current):
         error = caught_up
-    # Without a leader nothing is published, so a node that was current can still subscribe.
+
     if error is not None:
         connection.unblock(error, None)
         return
+
+    # Confirm, and then replay the held messages to the new subscriptions alone. Older subscriptions
+    # have had them already.
     out = bytearray()
     new = Channels()  # only the new subscriptions
     for each in (words, *_pipelined_subscriptions(connection)):
@@ -165,6 +172,10 @@ def _pipelined_subscriptions(connection: Connection) -> list[Words]:
 
 
 def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -> None:
+    """Carry out one subscribe command, and append its confirmations or its error to `out`.
+
+    Each new subscription also joins `new`, so that messages published there go to `out` too.
+    """
     verb = words[0].lower()
     kind = verb.removesuffix("subscribe")
     channels = channels_of(connection)
@@ -179,6 +190,7 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
     ):
         encode_into(out, moved, connection.proto)  # its slot has left since it was admitted
         return
+
     channels.clients[connection] = subscriber
     for name in words[1:]:
         if name not in subscriber.names[kind]:
@@ -212,6 +224,8 @@ def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list
     names = every[start:stop]
     reply = Push([f"{kind}unsubscribe", None, subscriber.count(kind)])
     gone = _leave(subscriber, kind, names)
+
+    # Each confirmation carries the number of subscriptions that remain after it.
     out = bytearray()
     proto = connection.proto
     for name in names:
@@ -222,6 +236,8 @@ def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list
         encode_into(out, reply, proto)
     limit(connection)
     connection.emit(RawReply(out))
+
+    # If there are several slices, the client is blocked from the first to the last.
     if stop < len(every):
         if not start:
             connection.block()
@@ -263,7 +279,10 @@ def end_sharded(host: Host, has_left: Callable[[str], bool]) -> None:
 
 
 def close_all(host: Host, reason: str) -> None:
-    """This node misses messages: disconnect its subscribers and invalidate client caches."""
+    """Disconnect all subscribers and invalidate client caches, because this node misses messages.
+
+    Pub/sub has no other way to tell a client of a gap.
+    """
     host.store.changes.tracking.forget()
     host.store.channels.broadcaster.flush()
     clients: list[Connection] = list(host.store.channels.clients)

@@ -1,4 +1,11 @@
-"""A client's connection with TLS, between the loop's transport and `Dispatcher`."""
+"""A client's connection with TLS, between the loop's transport and `Dispatcher`.
+
+    socket ◄─► transport ◄─► SecuredStream ◄─► Dispatcher
+
+The base class `Tunnel` does the handshake and the encryption, and calls the protocol on top of it
+`_above`. This subclass decrypts straight into the parser's buffer, which saves a copy. A peer
+counts as a client only once its handshake has succeeded.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +44,9 @@ class SecuredStream(Tunnel):
         """Decrypt all received records before dispatching, so that a pipeline stays one batch."""
         dispatcher = self._above
         parser = dispatcher.input.parser
+
+        # After a read that fills the buffer, TLS may hold more plaintext, even if no encrypted
+        # input is pending.
         size, count, is_full = 0, 1, True
         while self._is_reading and (is_full or self._incoming.pending):
             buffer = parser.get_buffer()
@@ -46,8 +56,9 @@ class SecuredStream(Tunnel):
             is_full = count == len(buffer)
             parser.buffer_updated(count)
             size += count
+
         if size:
             with fatal_errors():
                 dispatcher.handle_input(size)
-        if count == 0:
+        if count == 0:  # the client has ended the stream
             self._end()

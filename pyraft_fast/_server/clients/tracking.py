@@ -34,7 +34,11 @@ Words = list[str]
 
 
 class DeferredMessage(Requester):
-    """A message that must follow the answer of a transaction, which read before the change."""
+    """A message that must follow the answer of a transaction, which read before the change.
+
+    Otherwise the client would get the invalidation first, and then cache the stale answer. This is
+    a `Requester` only so that it can line up behind the transaction at the end of the turn.
+    """
 
     def __init__(self, connection: Connection, message: PubSubMessage) -> None:
         super().__init__()
@@ -81,6 +85,7 @@ class TrackedClient:
             self.caching = False
 
     def _noting(self, command: BoundCommand) -> BoundCommand:
+        """Return a copy of a read command that records its keys when it runs."""
         keys_of, function = command.spec.keys.of, command.function
 
         def run(node: object, words: Words) -> object:
@@ -119,7 +124,11 @@ class TrackedClient:
 
 
 class TrackingTable(Requester):
-    """A node's tracking clients, and the keys that they may have cached. Loop thread only."""
+    """A node's tracking clients, and the keys that they may have cached. Loop thread only.
+
+    `switched` is called when the first client comes or the last one leaves, since changes need to
+    be reported only in between. This is a `Requester` so that `proceed` runs at the end of a turn.
+    """
 
     def __init__(self, front: Front, applier: Applier, switched: Callable[[], None]) -> None:
         super().__init__()
@@ -183,6 +192,7 @@ class TrackingTable(Requester):
             if client.connection.id not in readers:
                 readers[client.connection.id] = None
                 self._size += len(key) + TRACKED_BYTES
+
         # Disconnecting a client frees nothing here, so `maxmemory-clients` invalidates instead.
         bytes_max = min(self._front.memory.bytes_max or TRACKED_BYTES_MAX, TRACKED_BYTES_MAX)
         while self._size > bytes_max:
@@ -196,6 +206,9 @@ class TrackingTable(Requester):
         for key in keys:
             if key in self._readers:
                 self._invalidate_readers(key, by_command)
+
+        # NOLOOP spares a client its own changes. If two clients change a key in one turn, both must
+        # hear of it, so the key then has no author.
         if self._broadcast:
             author, changed = self._applier.author() if by_command else None, self._changed
             for key in keys:

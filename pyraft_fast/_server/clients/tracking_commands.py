@@ -1,4 +1,7 @@
-"""CLIENT TRACKING and related subcommands, with the messages of Redis 7. See `tracking`."""
+"""The subcommands of CLIENT that control client-side caching, with the messages of Redis 7.
+
+This module parses and checks their options. `tracking` records reads and sends invalidations.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +46,7 @@ def client_tracking(connection: Connection, words: Words) -> Status:
 
 
 def _read_options(connection: Connection, words: Words) -> tuple[frozenset[str], int, list[str]]:
+    """Return the modes, the id after REDIRECT (or 0) and the prefixes. Raises CommandError."""
     modes, redirect, prefixes = set(), 0, []
     options = iter(words[3:])
     for word in options:
@@ -80,6 +84,7 @@ def _check(client: TrackedClient | None, modes: frozenset[str], prefixes: list[s
         raise CommandError("You can't specify both OPTIN mode and OPTOUT mode")
     if {OPTIN, OPTOUT} <= before | modes:
         raise CommandError(f"You can't switch OPTIN/OPTOUT mode {again}.")
+
     known = [] if client is None else sorted(client.prefixes)
     if len(known) + len(prefixes) > TRACKED_PREFIXES_MAX:
         raise CommandError(f"a client tracks at most {TRACKED_PREFIXES_MAX} prefixes")

@@ -72,6 +72,7 @@ class Transaction(Requester):
         self._front = self.connection.front  # the field has a C type, and the argument does not
         self.read_mode = self.connection.read_mode
         self.target = self.connection.target  # of the database that the next command works in
+
         self.commands: list[tuple[BoundCommand, list[str]]] = []
         self._priced = 0  # how many of them do work that depends on the data
         self._has_data_commands_only = True
@@ -81,6 +82,7 @@ class Transaction(Requester):
         self.is_broken = False  # a command was refused, so EXEC is, too
         self._text_bytes = 0
         self.nbytes = 0  # the memory that `commands` takes
+
         self._instead: Any = None  # replaces the answers in `out`, as an error or nil does
         self._is_read = False  # all of it is one read, which returns the whole reply
         self._is_pipelined = False  # the client's later commands do not wait for it
@@ -91,7 +93,10 @@ class Transaction(Requester):
         self.connection.caller.is_queueing = True
 
     def accept(self, connection: Connection, command: BoundCommand, words: list[str]) -> bool:
-        """Take a command that the gate has admitted. False: it has to come again later."""
+        """Queue a command that the gate has admitted, or run it if it is one like EXEC or DISCARD.
+
+        Returns False if it has to wait, in which case the dispatcher offers it again later.
+        """
         try:
             if command.connection and command.name == "exec":
                 return self._exec()
@@ -108,6 +113,7 @@ class Transaction(Requester):
         return True
 
     def _add(self, command: BoundCommand, words: list[Any]) -> None:
+        """Queue a command. Raises RaftException if it is not allowed here, or exceeds a limit."""
         if command.unwrap is not None and command.spec.is_envelope:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
         if command.has_subcommands:
@@ -115,6 +121,7 @@ class Transaction(Requester):
         if not (command.write or command.read):
             command = self._as_read(command, words)
             self._has_data_commands_only = False
+
         size = 0
         for word in words:
             size += len(word) if type(word) is str else _size_of(word)
@@ -125,6 +132,7 @@ class Transaction(Requester):
                 f"a transaction has at most {COMMAND_BYTES_MAX:,} bytes, and takes at most "
                 f"{bounds.transaction_memory_bytes_max // MIB} MiB of memory; split it into several"
             )
+
         self.commands.append((command, words))
         self.nbytes = nbytes
         self.has_writes = self.has_writes or command.write
@@ -157,6 +165,7 @@ class Transaction(Requester):
         return command.as_read(enter)
 
     def _exec(self) -> bool:
+        """Start or refuse the transaction. Returns False if EXEC must be offered again later."""
         connection = self.connection
         front = self._front
         is_watched = connection in connection.watching.by_client
@@ -168,24 +177,29 @@ class Transaction(Requester):
             connection.caller.is_queueing = True
             connection.hold()
             return False
+
         connection.transaction = None
         watched = connection.watching.leave(connection) if is_watched else None
         if verdict is not None or not (self.commands or watched):
             connection.reply([] if verdict is None else verdict)
             return True
+
         writes = False  # the gate may have replaced some by their errors
         for command, sent in self.commands:
             stats = command.stats_for(sent)
             stats.calls += 1
             writes = writes or command.write
+
         begin_array(self.out, len(self.commands))
         if watched is not None or (writes and self._must_be_one_command()):
+            # It becomes one command in the log, which checks its conditions when it is applied.
             self._watch = connection.watching.propose(self, watched)
             connection.expect(1)
         elif writes:
             front.proposer.write_together(self, connection, self.commands)
             del self.commands[:]  # freeing them later, out of the CPU's cache, is slower
         elif self._is_pipelined:
+            # It only reads, and the dispatcher queues it among the connection's other reads.
             self.read = _exec_command(len(self.commands))
         else:
             self._is_read = True
@@ -194,12 +208,14 @@ class Transaction(Requester):
                 connection.reply(self._reply())
                 return True
             connection.expect(1)
+
         if not self._is_pipelined:
             self._is_awaited = True
             connection.blocked = True
         return True
 
     def _must_be_one_command(self) -> bool:
+        """Whether a transaction without WATCH has to be logged like one with it, to stay atomic."""
         if len(self.commands) >= BATCH_COMMANDS_MAX:
             return True
         # If the slot moves before the batch is applied, each command with a key refuses to run.
@@ -209,8 +225,13 @@ class Transaction(Requester):
     def _may_pipeline(self) -> bool:
         """Whether it can be in flight together with other commands of its client.
 
-        That excludes one that changes the connection, is priced from the present data, may need a
-        check of its slot, must be answered before an invalidation, or may have a large reply.
+        The conditions, in their order below:
+
+        - It has no command such as SELECT, on which later commands could depend.
+        - Its cost need not be estimated from the data, which writes in flight may change.
+        - There are no groups, so it needs no check of its slot.
+        - The client does not cache keys, so no invalidation has to wait for its answer.
+        - It is short, and its reply fits the budget. This last check also reserves the room.
         """
         connection = self.connection
         front = self._front
@@ -225,12 +246,17 @@ class Transaction(Requester):
         )
 
     def _admit_again(self) -> object:
-        """The gate's verdict at EXEC: the node and the user's rules may have changed by now."""
+        """Check all commands again at EXEC, since the node and the user's rules may have changed.
+
+        Returns None to go ahead, WAIT, or the error for the whole transaction. A command that fails
+        by itself is replaced by one that returns its error.
+        """
         front = self._front
         caller = self.connection.caller
         caller.is_queueing = False
         if self.is_broken:
             return ExecAbort("Transaction discarded because of previous errors.")
+
         for at, (command, words) in enumerate(self.commands):
             verdict = front.gate.admit(caller, command, words)
             if verdict is None:
@@ -244,6 +270,7 @@ class Transaction(Requester):
                 self.commands[at] = command.failing(verdict), words
             else:
                 return verdict
+
         if front.gate.router is not None:
             try:
                 self.slot, self._all_have_keys = front.dispatch_table.router.common_slot(
@@ -251,6 +278,7 @@ class Transaction(Requester):
                 )
             except CrossSlot as error:
                 return error
+
         if self._priced > 1 and _steps_of(self.commands, front.host) > TRANSACTION_STEPS_MAX:
             return ExecAbort(
                 "Transaction discarded because of: its commands would hold up the cluster for too "
@@ -270,11 +298,12 @@ class Transaction(Requester):
         if self._instead is None:
             self._keep(value, source)
         if self._is_pipelined and not self.waiting:
-            # The client's next answer may follow in this very batch, so we cannot wait to settle.
+            # The client's next answer may follow in this very batch, before `proceed` runs.
             self.connection.add_reply(self._reply(), None)
             self.connection.wake(self._front.proposer.senders_to_flush)
 
     def _keep(self, value: object, source: object) -> None:
+        """Add an answer to the reply of EXEC, or keep it as the whole reply."""
         if self._watch is not None:
             if not isinstance(value, list):  # else the answers are in `out`
                 self._instead = value
@@ -301,7 +330,11 @@ class Transaction(Requester):
         return self.connection
 
     def refuse(self, error: RaftException) -> None:
-        """A write's error wins over a read's TRYAGAIN, because the write may have happened."""
+        """Make `error` the reply of EXEC.
+
+        A read's TRYAGAIN never replaces an earlier error. That may be a write's UNCERTAIN, and the
+        client must not conclude that nothing has happened.
+        """
         if self._instead is None or not isinstance(error, TryAgain):
             self._instead = error
         if self._watch is not None:
@@ -371,7 +404,7 @@ def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:
 
 
 def _at_once(value: object) -> object:
-    """No command waits inside a transaction."""
+    """Replace a pending reply by its answer on a timeout, since a transaction cannot wait."""
     if not isinstance(value, ParkedReply):
         return value
     value.leave(value.otherwise)
@@ -379,9 +412,9 @@ def _at_once(value: object) -> object:
 
 
 def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int:
-    """Estimate the work of commands from the present data, with the prices of scripts.
+    """Estimate the work of commands on the present data, in the steps of a script's budget.
 
-    Those for pages and areas are far too high as long as the reply is unknown.
+    Paged and geo commands are left out. Without their replies, their estimates are far too high.
     """
     steps = 0
     for command, words in commands:
@@ -404,7 +437,11 @@ def discard(connection: Connection) -> WatchEntry | None:
 def is_checked_at_exec(
     connection: Connection, command: BoundCommand | None, words: list[str]
 ) -> bool:
-    """Redis queues `RPOP key 0 0`, because only the command knows that it has too many words."""
+    """Whether to queue a command although the gate has refused it for too many arguments.
+
+    Redis checks only the minimum for a command with optional arguments. So it queues `RPOP key 0
+    0`, which then fails by itself at EXEC, and we do the same.
+    """
     if command is None or not isinstance(connection.transaction, Transaction):
         return False
     spec = command.spec

@@ -7,6 +7,15 @@ polling: only an attempt that finds something goes through the log.
 
 If a caller disconnects while an element is being taken for it, the element is put back. A caller
 in this process that stops waiting may ask again (see `Future`), so its waiter is only set aside.
+
+Each run of the command is an *attempt*. A handler that finds nothing returns a `Wait`:
+
+    A: BLPOP jobs 0     attempt 1 returns a Wait, and A is *parked* under "jobs"
+    B: RPUSH jobs x     the entry touches "jobs", so attempt 2 is proposed
+                        attempt 2 is applied, and A gets x
+
+Unlike in Redis, time passes during attempt 2. A client of another node may take x first, or A may
+time out or disconnect. `Waits._tried` deals with those cases.
 """
 
 from __future__ import annotations
@@ -45,7 +54,7 @@ Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 # Waiters that only read are under None.
 Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
-AGAIN_SECONDS: Final = 0.1  # after an attempt that surely did not happen
+AGAIN_SECONDS: Final = 0.1  # before we retry an attempt that was refused
 NOT_DISMISSED: Final = object()
 
 
@@ -82,7 +91,7 @@ class Waiter(ParkedReply):
         self.otherwise: Any = None
         self.wait: Wait | None = None  # returned by its command when it found nothing
         self.is_trying = False
-        self.last_answer: object = NOT_DISMISSED  # if its attempt finds nothing
+        self.last_answer: object = NOT_DISMISSED  # from `dismiss`, if the attempt finds nothing
         self.has_missed = False  # a key was touched during the attempt
         self.has_resumed = False  # its caller polls, and so will come for the answer
         self.is_for_connection = False
@@ -123,6 +132,7 @@ class Waiter(ParkedReply):
             self.set(TryAgain("the node is not running; the command was not executed"))
 
     def _put_back(self) -> bool:
+        """Return the elements in an unclaimed answer to their key. False if that is impossible."""
         if not self.can_give_back(self.value):
             return False
         try:
@@ -179,9 +189,10 @@ class Waits:
         self.posted: deque[None] = deque()  # one item per call that the loop has yet to run
 
     def post(self, function: Callable[..., object], *given: object) -> None:
-        """Run a call in the loop, before any later write of this thread. Raises RuntimeError.
+        """Schedule a function on the loop, from any thread. Raises RuntimeError if it is closed.
 
-        Otherwise a job that is added just after a `take` was cancelled could still go to it.
+        While `posted` is not empty, no write bypasses the loop (`NodeService.send_direct`).
+        Otherwise a job that is added just after a wait was cancelled could still go to that waiter.
         """
 
         def run() -> None:
@@ -212,7 +223,10 @@ class Waits:
                 self.loop.call_soon(self._next_turn)
             self._starts += 1
             waiter = self._new.popleft()
-            waiter.command.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
+
+            # Try the command on the local data. If it finds nothing, its score stays high enough
+            # for the first attempt to run as a no-op, without a log entry.
+            waiter.command.noop_score = NOOP_SCORE_MIN
             self._front.reader.sample_noop(waiter.command, waiter.words())
             self._try(waiter)
 
@@ -234,18 +248,22 @@ class Waits:
             return None
 
     def _try(self, waiter: Waiter) -> None:
+        """Start an attempt. If one is in flight, only note that another may be needed."""
         if waiter.is_trying or waiter not in self.waiters:
             waiter.has_missed = True
             return
         words = self._words(waiter)
         if words is None:
             return
+
         waiter.is_trying = True
         attempt = WaiterCall(words, waiter.worker_offset, Future(words))
         attempt.waiter = waiter
         attempt.promised = ()
         if waiter.wait is not None and waiter.wait.takes:
-            waiter.command.noop_score = 0  # there is something now
+            # We expect an element, so the attempt goes straight to the log. Meanwhile, `promised`
+            # makes clients' reads of these keys run behind it.
+            waiter.command.noop_score = 0
             attempt.promised = waiter.keys
             for key in waiter.keys:
                 self._front.promised[key] = self._front.promised.get(key, 0) + 1
@@ -260,6 +278,11 @@ class Waits:
         self._front.calls.resume(attempt, waiter.command)
 
     def _tried(self, attempt: WaiterCall, value: object) -> None:
+        """Act on the result of an attempt: answer the caller, or let it go on waiting.
+
+        `value` is a `Wait`, an answer or an error. The errors in SURELY_NOT guarantee that the
+        attempt had no effect. A waiter has `keys` only once it has been parked.
+        """
         waiter = attempt.waiter
         promised = self._front.promised
         waiter.is_trying = False
@@ -267,24 +290,31 @@ class Waits:
             promised[key] -= 1
             if not promised[key]:
                 del promised[key]
+
         if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
             value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
         if isinstance(value, ClusterDown) and waiter.outlasts_outages and not waiter.keys:
             self._park_unconfirmed(waiter)
-        if isinstance(value, SURELY_NOT) and waiter.keys:  # it may leave before it tries again
+
+        # The element is still there. Wake the queue again, in case this waiter leaves first.
+        if isinstance(value, SURELY_NOT) and waiter.keys:
             self.loop.call_later(AGAIN_SECONDS, self.touched, {waiter.database: waiter.keys})
+
+        # If nothing was taken, a postponed dismissal takes effect, or else the wait goes on.
         if isinstance(value, (Wait, *SURELY_NOT)) and waiter.last_answer is not NOT_DISMISSED:
             self.end(waiter, waiter.last_answer)
             return
         if isinstance(value, Wait):  # it is parked
             self.pause(waiter)
-            if waiter.has_missed:  # the answer was on hold
+            if waiter.has_missed:  # a key was touched between `park` and now
                 self._try(waiter)
             return
         if isinstance(value, SURELY_NOT) and waiter.keys:
             self.loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it keeps waiting
             self.pause(waiter)
             return
+
+        # The result is final. If nobody is there to receive it, its elements go back.
         is_gone = waiter.done()
         keys = waiter.keys
         if waiter.is_paused and not waiter.has_resumed and waiter.can_give_back(value):
@@ -297,7 +327,11 @@ class Waits:
         self.touched({waiter.database: keys})  # there may be more for the next one
 
     def _park_unconfirmed(self, waiter: Waiter) -> None:
-        """Let a caller wait if this node's data have nothing for it, like earlier callers."""
+        """Park a new caller during an outage, if our possibly stale data have nothing for it.
+
+        That is safe, because waiting tells it nothing, and entries that we have missed will wake
+        it.
+        """
         if self._front.gate.unavailable() is None:
             answer = self._front.reader.sample_noop(waiter.command, waiter.words())
             if isinstance(answer, Wait):
@@ -309,6 +343,7 @@ class Waits:
             self._set_aside(waiter)
 
     def _set_aside(self, waiter: Waiter) -> None:
+        """Take a waiter out of all queues without answering it, until `resume`."""
         if waiter in self.waiters:
             self._remove(waiter)
             waiter.keys = ()
@@ -346,6 +381,7 @@ class Waits:
         waiter.has_missed = False
         if waiter.keys or waiter.done():
             return  # it has kept its place, or does not need one any more
+
         waiter.keys = wait.keys
         waiter.otherwise = wait.otherwise
         waiter.wait = wait
@@ -353,6 +389,7 @@ class Waits:
         waiter.is_built_in = command is not None and command.spec.is_built_in
         if wait.words is not None:
             waiter.cmd = with_words(waiter.cmd, list(wait.words))
+
         queues = self._queues[waiter.database]
         for key in wait.keys:
             queues.setdefault(key, {}).setdefault(_group_of(wait), {})[waiter] = None
@@ -459,8 +496,9 @@ def _group_of(wait: Wait) -> tuple[Any] | None:
 
 
 def _capacity(waiter: Waiter, key: Hashable, data: Keyspace) -> int:
+    """Return how many callers like `waiter` the key's present value can satisfy."""
     value = data.live(key) if waiter.is_built_in else data.get(key)  # `get` decodes raw texts
     try:
         return 0 if waiter.wait is None else int(waiter.wait.room(key, value))
-    except BaseException:  # the program's, even SystemExit; running the command again does no harm
+    except BaseException:  # `room` may be the program's code; a needless attempt does no harm
         return 1

@@ -1,6 +1,9 @@
 """WATCH, and the EXEC that depends on it.
 
-WATCH logs its keys under a number that is unique in this session. EXEC logs that number and the
+This node cannot check a watch when EXEC arrives, because a write from another node may still get
+into the log ahead of the transaction. So the check is made when the transaction is applied.
+
+WATCH logs its keys under an id that is unique in the cluster. EXEC logs that id and the
 transaction's writes as one command. Each node then checks that the watch is intact, and runs all of
 the writes or none (`_commands.state.watches`). Reads between them run only on this node.
 
@@ -56,9 +59,13 @@ class ClientWatches:
         nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
         if nbytes > WATCH_BYTES_MAX:
             raise CommandError(f"a client can watch at most {WATCH_BYTES_MAX:,} bytes of keys")
+
         proposer = self._front.proposer
         if known is None:
             known = self._new()
+
+        # Only the first WATCH in a database creates the watch. A later one must not revive a watch
+        # that has been broken in between.
         number = database_of(client.target)
         is_new = number not in known.databases
         words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
@@ -78,7 +85,12 @@ class ClientWatches:
     def propose(self, transaction: Transaction, watched: WatchEntry | None) -> Watch:
         """Log a transaction that runs only if its watch is intact and its slot is still here.
 
-        Returns the name of the entry, which is that of the watch. Raises CommandError.
+        Returns the watch's id, or a new id if `watched` is None. Raises CommandError. The words are
+
+            EXEC  [*id, slot, is_watched]  writes  *databases
+
+        Defaults are left out: `slot` and `is_watched` if they are None and True, a write's leading
+        target if it is 0, and the watched databases if there is only database 0.
         """
         condition = [transaction.slot, watched is not None]
         if condition == [None, True]:  # the default
@@ -91,6 +103,7 @@ class ClientWatches:
         ]
         databases = () if watched.databases == (0,) else watched.databases
         words = [EXEC, [*watched.watch, *condition], writes, *databases]
+
         self._front.proposer.write(transaction, words, SYSTEM_TARGET)
         self._waiting[watched.watch] = transaction
         return watched.watch
@@ -104,6 +117,7 @@ class ClientWatches:
         clients, proposer = self._front.clients, self._front.proposer
         for client in [client for client in self.by_client if client.id not in clients]:
             del self.by_client[client]
+
         used = {watched.watch for watched in self.by_client.values()}
         incarnation = self._shard.applier.incarnation
         known = [store.watches.of(incarnation) for store in self._databases.all()]
@@ -119,10 +133,15 @@ class ClientWatches:
     # The log
 
     def _execute(self, node: Context, words: Words) -> object:
-        """Apply a watched EXEC. Returns nil if the watch is broken."""
+        """Apply the command that `propose` has logged. This runs on every node.
+
+        Returns nil if the watch is broken, and otherwise an empty list. The real answers go
+        straight into the `Transaction`, which only the client's node has.
+        """
         _, name, writes, *databases = words
         watch, (slot, is_watched) = Watch(*name[:3]), name[3:] or (None, True)
         transaction = self._waiting.pop(watch, None)
+
         known = [self._databases.enter(number).watches for number in databases or (0,)]
         is_whole = all(watches.is_intact(watch) for watches in known)
         for watches in known:
@@ -131,15 +150,19 @@ class ClientWatches:
             self._front.dispatch_table.router.check(slot)
         if is_watched and not is_whole:
             return NIL_ARRAY
+
+        # The nodes compare digests of each command's changes. End that of EXEC here, since each
+        # write gets its own.
         store, applier = node.store, self._shard.applier
-        store.tracker.digest.end(
-            EXEC, store.data, store.deadlines
-        )  # each write is tracked by itself
+        store.tracker.digest.end(EXEC, store.data, store.deadlines)
         place = applier.position
         if transaction is None:
             for number, write in enumerate(writes, 1):
                 self._run(write, place | number << INSIDE_BITS)
             return []
+
+        # The client is ours, so its reads run too. The writes keep the positions that they have on
+        # the other nodes, or they would draw different random numbers.
         left = enumerate(writes, 1)
         for command, asked in transaction.commands:
             if command.write:

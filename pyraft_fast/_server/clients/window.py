@@ -5,7 +5,10 @@ and a little more. A pipeline of quick handlers thus begins with 32 calls, and d
 round trip. If each takes 1 ms, it settles near 60. Another client then waits for those, and not for
 all 10,000.
 
-Commands are weighed in bytes. Their weights only decide how much goes before the first answers.
+The window is measured in bytes. A command counts as its size in the log plus a fixed weight.
+
+The program's code may be slow, so its weight is high. That matters mostly at the start: each answer
+returns its command's weight as *credit*, which widens the window and decays over time.
 """
 
 from __future__ import annotations
@@ -39,13 +42,17 @@ class Window:
         self._flight_bytes += weight_bytes + nbytes
 
     def is_full(self, answered: int, waiting: int) -> bool:
-        """Whether the next command must wait, given the sender's counts of commands so far."""
+        """Whether the next command must wait.
+
+        `answered` counts all answers that the sender has ever got, and `waiting` those still due.
+        """
         if self._flight_bytes < bounds.window_bytes_min:
             return False
         if answered != self._answered or not waiting:
             self._update(answered, waiting)
         if self._flight_bytes < bounds.window_bytes_min + self._credit_bytes:
             return False
+
         # In an outage, each window of a long pipeline would otherwise wait for its own timeout.
         return not self._proposer.is_stuck()
 
@@ -53,6 +60,7 @@ class Window:
         """Turn the answered commands into credit, as if all had the same weight."""
         count = answered - self._answered
         left_bytes = self._flight_bytes * waiting // (waiting + count) if waiting else 0
+
         now_ns = self._steady_ns()
         decay = exp((self._updated_ns - now_ns) / 1e9 / self._proposer.flow.period_seconds())
         self._credit_bytes = int((self._credit_bytes + self._flight_bytes - left_bytes) * decay)

@@ -1,6 +1,9 @@
-"""The other workers of a web server, whose calls arrive here as if they were this process's own.
+"""Serves the other worker processes of a web server, which share this node.
 
-See `_calling.worker_frames` for what they send.
+A server such as gunicorn runs the program in several processes, but only one process can run the
+node. The others send their calls over a Unix socket, and each becomes a `Call` like those of this
+process. Calls are numbered, so answers may return in any order. `_calling.worker_frames` defines
+the messages.
 """
 
 from __future__ import annotations
@@ -53,7 +56,11 @@ _level_of = lru_cache(maxsize=64)(parse_level)
 
 
 class RemoteInterest(Future):
-    """Follows a blocked command, and pauses or abandons it as its caller in the worker does."""
+    """Mirrors the future on which a worker waits for a blocked command.
+
+    The worker sends INTEREST when its caller stops waiting, comes back or cancels. We pass that on
+    to the command, so that it takes no job for a caller that is gone.
+    """
 
     __slots__ = ()
 
@@ -66,7 +73,7 @@ class RemoteInterest(Future):
 
 
 class WorkerCall(Call):
-    """One attempt of a worker. It gets a `future` only if the command blocks."""
+    """A call from a worker. Most need no future of their own, so `interest` makes one on demand."""
 
     def __init__(
         self, worker: WorkerConnection, number: int, words: list[Any], target: int
@@ -100,9 +107,10 @@ class WorkerCall(Call):
 
 
 class WorkerConnection(Requester):
-    """The asyncio protocol of one connection. As an origin, it is settled to send its answers.
+    """The asyncio protocol of one worker's socket. It sends a turn's answers in one frame.
 
-    `submit` runs a call, and `settle` ends a turn. `admits` checks who is at the other end.
+    `submit` runs a call, `settle` flushes the answers that are ready, and `admits` checks who is at
+    the other end.
     """
 
     def __init__(
@@ -152,10 +160,10 @@ class WorkerConnection(Requester):
         """Let the loop close the connection."""
 
     def pause_writing(self) -> None:
-        """The answers are bounded by the calls that the worker may have in flight."""
+        """Do nothing: the worker limits its calls in flight, and that bounds our output."""
 
     def resume_writing(self) -> None:
-        """See `pause_writing`."""
+        """Do nothing, since we never pause."""
 
     # Calls
 
@@ -178,12 +186,15 @@ class WorkerConnection(Requester):
                 front.read_queue.end_turn()
 
     def _take(self, message: list[Any]) -> None:
+        """Handle one message: a new call, or a change of interest in an earlier one."""
         kind = message[0]
         number = message[1]
         if kind == INTEREST:
             if number in self._calls:
                 self._calls[number].interest().change(message[2], message[3])
             return
+
+        # `option` is the read level for a machine's call, and the target for any other command.
         _, _, envelope, words, option = message
         call = WorkerCall(self, number, [], 0)
         self._calls[number] = call
@@ -199,6 +210,7 @@ class WorkerConnection(Requester):
             except CommandError as error:
                 self.reply(call, error)
                 return
+
         call.words = wrap(envelope, words) if envelope else words
         if self._front.monitors:
             show_worker_call(self._front, call.target, words)
@@ -220,15 +232,18 @@ class WorkerConnection(Requester):
         soon(self._front.loop, self.reply, call, value)
 
     def _encode(self, call: WorkerCall, value: object) -> bytes:
+        """Build the message for an answer. A value that cannot be packed is sent in RESP."""
         if type(value) is PackedAnswer and call.is_typed:
             return answer_message(call.number, value)
         if type(value) is RawReply:
             value = decode_answer(as_bypass(value))
         elif type(value) is PackedAnswer:
             value = decode_answer(value)
+
         if isinstance(value, BaseException):
             is_leaving = isinstance(value, Unavailable) and self._front.is_stopping()
             return pack_plain([LEAVING if is_leaving else ERROR, call.number, error_line(value)])
+
         try:
             if call.is_typed:
                 return pack_plain([PLAIN, call.number, value])
@@ -252,7 +267,7 @@ class WorkerConnection(Requester):
             self._transport = None
 
     def drop_replies(self, error: RaftException) -> None:
-        """To the worker, the lost connection means that its calls may have run."""
+        """Abort the connection, which tells the worker that its calls may or may not have run."""
         if self._transport is not None:
             self._transport.abort()
             self._transport = None
