@@ -1,1 +1,40 @@
-"""The state of the serving process: start, status, signals, stop and the consensus child."""
+"""Starts, runs and stops a node inside a process that belongs to somebody else.
+
+The problem
+-----------
+A node lives in the user's *program*, which has its own threads, signal handlers, forks and logging,
+and may exit at any time. This package assembles the node, lets those threads call it, and sees to
+it that it ends cleanly. Raft itself runs in a child process, called *consensus*.
+
+    the program's threads  │  the serving thread                           │  child process
+    RaftNode ─► Engine ────┼─► NodeService ─┬─ front: the clients          │
+                           │                └─ shard: applies the log ◄────┼─► consensus
+
+The code calls the `RaftNode` its `host`. A *handler* implements a command, and a *machine* is a
+class of the program whose fields are replicated. The *gate* decides whether a command may run. A
+node is *serving* while it has a leader to work with, and *current* once it has caught up with the
+log. pyraft is the library whose programs and files we accept.
+
+Threads
+-------
+One thread, the serving or "loop" thread, runs the client sockets, the handlers and the log's
+entries, on uvloop. Callbacks, leader tasks, the watchdog, the status page and additional workers
+have their own threads. Snapshots, exports, large migrations and suspect writes run in a temporary
+fork.
+
+Rules
+-----
+1. Other threads go through `Engine`, which hands their work to the loop and returns futures.
+2. The serving thread never waits for such a future, since it would wait for itself.
+3. An unexpected exception in our code stops the node, because its state may be half changed.
+4. A failed start, a stop and a forked child all release the ports and the folder's lock.
+
+The modules
+-----------
+    the core              engine, service, system, groups
+    before the start      startup, protected_mode, check
+    a new cluster's data  restore, restored_machines, first_data
+    while it runs         node_status, usage, outage, log_output
+    the end               shutdown, signals, at_exit, exits, web_server
+    the process itself    forks, importing, standalone
+"""

@@ -1,4 +1,8 @@
-"""`pyraft-fast --check`: what a node would say at its start. No file is changed."""
+"""`pyraft-fast --check`: finds mistakes in a configuration without starting the node.
+
+It changes no file, takes no lock and opens no port, so an operator can run it beside a live node
+before a restart.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,11 @@ from pyraft_fast.worker.worker import MergedWorker
 
 
 def report(settings: Settings, warnings: list[str], logfile: str | None) -> list[str]:
-    """The lines to print. `warnings` are those about the file. Raises RaftException."""
+    """Return the lines to print, or raise RaftException if the node could not start.
+
+    `warnings` are those from reading the configuration file, and are printed first.
+    """
+    # A start would create a missing folder, so its nearest existing parent must be writable.
     folder = Path(settings.folder)
     nearest = next(path for path in (folder, *folder.parents) if os.path.exists(path))
     if not (nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK)):
@@ -27,9 +35,12 @@ def report(settings: Settings, warnings: list[str], logfile: str | None) -> list
     place = logfile if not logfile or os.path.exists(logfile) else Path(logfile).absolute().parent
     if place and place != folder and not os.access(place, os.W_OK):
         raise ConfigError(f"cannot log to {logfile}")
+
+    # Load the configured users into a throwaway store, which checks their rules.
     users = Store().databases.users
     users.ask_for(settings.password)
     restrict(users, settings, Catalogue(MergedWorker(None, BaseWorker(), RedisWorker()).table))
+
     warnings = [*warnings, *check_files(settings), *doubts(settings)]
     warnings += exposure(settings, users.lets_in)
     lines = [f"warning: {text}" for text in warnings]

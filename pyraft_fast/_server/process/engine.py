@@ -3,6 +3,13 @@
 `start` acquires the folder, lock and ports in the caller's thread, so errors are raised there.
 `stop` releases them within its time limit, even if something hangs. In between, commands from other
 threads are queued to the loop, and futures carry the answers back.
+
+The workers of a web server share one node. In a worker that does not run it, `remote` is set, and
+calls are forwarded to the process that does. Methods whose names end in `_here` never forward.
+
+Two shortcuts avoid waking the loop. A *direct read* runs in its caller's thread, under locks that
+keep the loop from the data (`clients.direct`). A lone write may be proposed by its caller's thread
+too. If a thread would deadlock by waiting for a future, we name it as that future's `giver`.
 """
 
 from __future__ import annotations
@@ -101,7 +108,7 @@ class Engine:
     Tests pass `spawn(settings, peer_listener, lock_fd)` to replace the consensus process.
     """
 
-    uses_folder = True  # a stand-in that does not must neither lock it nor join its owner
+    uses_folder = True  # False for `replay`, which must neither lock a folder nor share its node
 
     def __init__(self, host: Host, settings: Settings, spawn: SpawnMaker = child.spawner) -> None:
         self._host = host
@@ -109,11 +116,12 @@ class Engine:
         self.remote: Callable[[], RemoteEngine | None] | None = None  # set while calls go elsewhere
         self.lock: Callable[[], int] | None = None  # set if the folder is already locked for us
         self.worker_port: WorkerPort | None = None  # set if other workers may call
-        self.reloading = ""  # see `WebHost`
+        self.reloading = ""  # set while the web server reloads: why the readiness probe fails
+
         self._spawn = spawn
         self._lock = threading.Lock()
         self._is_started = False
-        self._ident = 0  # of that thread, while it runs
+        self._ident = 0  # of the serving thread, while it runs
         self._loop: asyncio.AbstractEventLoop | None = None
         self.on_event: Callable[[], None] | None = None  # called when the role may have changed
         self._callbacks = Callbacks(host)
@@ -134,7 +142,7 @@ class Engine:
         self.where = Address(settings.bind_host, settings.port)  # an IP while it runs
 
     def elsewhere(self) -> RemoteEngine | None:
-        """Where calls go, unless they go to this process."""
+        """Return the node in another process that gets our calls, or None if they run here."""
         remote = self.remote
         return None if remote is None or self.in_loop() else remote()
 
@@ -339,6 +347,7 @@ class Engine:
                 if isinstance(error, (OSError, RuntimeError)):  # no descriptor, no thread left
                     raise StartError(f"node {self.settings.nid} cannot start: {error}") from error
                 raise
+
         service = self._service
         try:
             if service is not None:
@@ -349,11 +358,13 @@ class Engine:
             raise StartError(str(error)) from None
 
     def _acquire_resources(self) -> None:
+        """Lock and prepare the folder, and bind the ports. `_undo_start` cleans up on failure."""
         settings, users = self.settings, self._host.store.databases.users
         restrict(users, settings, Catalogue(self._host.worker_map[0].table))
         startup.make_folder(settings.folder)
         self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
         startup.clean_folder(settings.folder, settings.nid)
+
         settings.load = settings.load or restored(settings.folder, settings.nid)
         machines = getattr(self._host, "machines", None)
         versions = MachineVersions() if machines is None else machines.versions
@@ -361,7 +372,9 @@ class Engine:
         refuse_diverged(settings.folder, settings.nid)
         for line in check_files(settings) + startup.doubts(settings):
             self._host.log_warn(line)
-        self._listeners.extend(startup.listen_for_node(settings))  # each as soon as it is open
+
+        # The generator adds each socket as it opens, so that none leaks if a later one fails.
+        self._listeners.extend(startup.listen_for_node(settings))
         self.where = Address(*self._listeners[0].getsockname()[:2])
         self.port = self.where.port
         for line in exposure(settings, users.lets_in):
@@ -373,6 +386,7 @@ class Engine:
         client_listener, peer_listener, *others = self._listeners
         self._loop = loop
         forks.watch(self)
+
         self._callbacks = Callbacks(self._host, self.on_event)
         self._service = NodeService(
             self._host,
@@ -385,9 +399,11 @@ class Engine:
         self._service.stopped.add_serving_callback(lambda _: loop.call_soon(loop.stop))
         self._ended.clear()
         self._callbacks.start()
+
         if self.worker_port is not None:
             self._listeners.append(self.worker_port.listener.dup())
             self._service.worker_port = self.worker_port._replace(listener=self._listeners[-1])
+
         loop.call_soon(self._service.start, client_listener, others)
         self._is_started = True
         name = f"pyraft-serving-{self.settings.nid}"
@@ -403,12 +419,14 @@ class Engine:
             self._loop.close()
 
     def _run(self, loop: asyncio.AbstractEventLoop, service: NodeService) -> None:
+        """The body of the serving thread. After an error, the loop runs on for the shutdown."""
         # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
         asyncio.set_event_loop(loop)
         run_greenlets(loop)
         self._ident = threading.get_ident()
         self._host.store.tracker.reserve(service.is_in_programs_callback)
+
         try:
             service.shard.watchdog.start()
             while not service.stopped.done():
@@ -450,8 +468,11 @@ class Engine:
             loop.call_soon_threadsafe(service.stop, timeout * CHILD_STOP_SHARE)
         if self.in_loop() or self.in_direct_read():
             return
+
+        # The last snapshot may take longer than `timeout`, and is waited for all the same.
         while not wait_for_event(self._ended, timeout) and service.writes_last:
             pass
+
         with self._lock:
             if not self._is_started or self._service is not service:
                 return
@@ -518,16 +539,19 @@ class Engine:
             answer = direct.run(words, level)
             if answer is not None:
                 return answer
+
         if level is None:
             return self.submit(words)
         if direct is not None and not may_wait and self.elsewhere() is None:
             return self.submit_here(words, 0, level)
+
         # Blocked commands and other processes know only the node's level.
         if parse_level(self.settings.reads).covers(level):
             return self.submit(words)
         return self._submit_caught_up(words)
 
     def _submit_caught_up(self, words: Words) -> Future:
+        """Catch up first and then submit a read, which makes it linearizable at any read level."""
         future, caught_up = Future(words), self.catch_up()
         future.giver = caught_up.giver
 
@@ -546,6 +570,9 @@ class Engine:
         except Exception as error:
             future.set(CommandError(f"the words cannot be copied: {type(error).__name__}: {error}"))
             return future
+
+        # A command that is sent from inside another cannot be queued: the loop would get to it only
+        # after the outer one has returned.
         service = self._service
         if service is not None and (self.in_loop() or self.in_direct_read()):
             future.giver = threading.get_ident()
@@ -556,6 +583,7 @@ class Engine:
             if service.handling or not self.in_loop():
                 self._submit_inside(service, call)
                 return future
+
         if service is not None and level is not None:
             call.read_mode = service.shard.read_queue.level(level)
         is_delegated = (
@@ -564,6 +592,7 @@ class Engine:
         # A write does not overtake calls that the serving thread has yet to see.
         if service and is_delegated and not (target or self._calls) and service.send_direct(call):
             return future
+
         if len(self._calls) >= CALLS_MAX:
             call.finish(too_many_calls())
             return future
@@ -580,6 +609,11 @@ class Engine:
         return future
 
     def _submit_inside(self, service: NodeService, call: Call) -> None:
+        """Run or refuse a command that a running handler has sent.
+
+        A read runs at once. A write is accepted only from an admin command (`reader.alone`). The
+        handler of a write runs on every node and in every replay, and would send it each time.
+        """
         command: Any = (
             service.shard.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
         )
@@ -608,15 +642,17 @@ class Engine:
             service.call(call)
 
     def _warn_of_refusal(self, warning: str, command: str) -> None:
-        """`request` returns its error, and a handler that expects none never looks at it."""
+        """Log a refused write. `node.request` returns errors, so a handler may overlook one."""
         store = self._host.store
         store.databases.warnings.warn(store.tracker.handler, warning, command)
 
     def _dispatch_calls(self) -> None:
+        """In the serving thread: start the calls that other threads have queued."""
         self._calls_queued = False
         calls, service = self._calls, self._service
         if service is None:
             return
+
         # The queue has gathered the calls already. Sending them in the loop's next turn would cost
         # a system call, and a wait for the interpreter if the program keeps that busy.
         shard = service.shard
@@ -630,6 +666,7 @@ class Engine:
                 shard.proposer.end_turn()
             if asks:
                 shard.read_queue.end_turn()
+
         if calls and self._loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
             self._loop.call_soon(self._dispatch_calls)
@@ -644,6 +681,7 @@ class Engine:
             call.finish(TryAgain(NOT_RUNNING if self.has_run else NOT_STARTED))
 
     def _ask(self, name: str, *fields: object) -> Future:
+        """Send a request to the consensus process, and return the future of its answer."""
         future, request = Future((name, *fields)), ConsensusRequest(name, fields)
         return self._in_loop_soon(future, lambda service: service.link.ask(future, request))
 
@@ -700,7 +738,7 @@ class Engine:
         return self._in_loop_soon(future, read)
 
     def read(self, name: str, function: Callable[[], object]) -> PendingRead:
-        """Run a function of this program as a read; see `machines._changes`."""
+        """Run `function` in the serving thread as a read. It may block by returning a `Wait`."""
         remote = self.elsewhere()
         return self.read_here(name, function) if remote is None else remote.read(name, function)
 
@@ -730,7 +768,7 @@ class Engine:
         return self._ask("change", op, nid, addr)
 
     def transfer(self, nid: str = "") -> Future:
-        """Hand leadership to `nid` ("": the best successor), where priorities will leave it."""
+        """Hand leadership to `nid` ("": the best successor). Priorities do not undo this choice."""
         future = Future(("transfer", nid))
         return self._in_loop_soon(future, lambda service: service.link.choose_leader(future, nid))
 
@@ -767,7 +805,7 @@ class Engine:
         return self._ask("entries", index)
 
     def read_outcomes(self, first: int, last: int) -> Future:
-        """Read the outcomes of some entries; see `OutcomeLog.export`."""
+        """Read the digests of what handlers and scripts did in the entries `first` to `last`."""
         future = Future(("outcomes",))
         return self._in_loop_soon(
             future, lambda at: future.set(at.shard.outcomes.export(first, last))

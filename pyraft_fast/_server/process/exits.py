@@ -2,6 +2,9 @@
 
 The reason goes to standard error if no log handler takes it. The process exits with the node's
 status, unless the program has read that status. Nothing here ends the process.
+
+Suppose a node stops on a disk error, and its script then reaches its last line. Python would exit
+with 0, and a supervisor that restarts only failed services would leave it down.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ class Exit:
         _notify()
 
     def see(self) -> None:
-        """The program has read the status, so leave the exit status to it."""
+        """Note that the program knows of the failure, and so chooses its own exit status."""
         if self in _unseen:
             del _unseen[self]
             _notify()
@@ -46,6 +49,7 @@ _unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest
 
 
 def _notify() -> None:
+    """Set the status for the process's eventual exit: that of the oldest unread failure, or 0."""
     exit_with(next((failure.status for failure in list(_unseen)), 0))
 
 

@@ -20,12 +20,19 @@ from pyraft_fast.errors import CommandError, StartError, StorageError
 
 
 def keep_first_data(node: Any, loaded: str) -> None:
-    """Call it before the node's first start. `loaded` is the file of `-l`. Raises StartError."""
+    """Write the program's initial data, if any, as the snapshot that founds a new cluster.
+
+    Call it before the first start, which clears the store. `loaded` is the path given with `-l`,
+    the flag that loads a backup. Raises StartError.
+    """
     settings, store = node.settings, node.store
     try:
         if legacy.set_aside(settings.folder, node.nid):
             kept = os.path.join(settings.folder, legacy.KEPT)
             node.log_warn(f"moved pyraft's files to {kept}; only -l SNAPSHOT loads their data")
+
+        # `settings.load` is set if a backup is waiting to found the cluster. That takes precedence
+        # over `node.data`.
         if settings.load and legacy.is_legacy(loaded):
             _replay(node, loaded)
         elif settings.load or not node.data or settings.group_number:
@@ -52,6 +59,7 @@ def _replay(node: Any, path: str) -> None:
     found = legacy.read(path)
     for item in legacy_items(path, found):
         node.store.load_item(*item)
+
     for index, seconds, offset, words in legacy.writes_after(path, found.meta):
         node.store.begin(round(seconds * 1000))
         try:

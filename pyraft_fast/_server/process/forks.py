@@ -28,7 +28,11 @@ def watch(thing: ForkCleanup) -> None:
 
 
 def release(fds: Iterable[int]) -> None:
-    """Let go of descriptors that other objects will close. Their numbers stay taken."""
+    """Redirect descriptors to /dev/null, which releases their sockets and files.
+
+    Other objects still own the numbers, and will close them. If we closed them now, a number could
+    be reused, and its former owner would close an unrelated file.
+    """
     with open(os.devnull, "rb") as null:
         for fd in fds:
             os.dup2(null.fileno(), fd, inheritable=False)

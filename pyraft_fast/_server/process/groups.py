@@ -1,4 +1,12 @@
-"""Connects a service to `sharding`. In a cluster of one group, nothing here is started."""
+"""Connects a node to the code for several groups (`_server.sharding`).
+
+A *group* is one of several Raft clusters that share the keys by hash slot, as in Redis Cluster.
+`sharding` knows a node only as a `Replica`, which is implemented here. Its `router` has the group's
+replicated state, such as the slots that it owns, and its `Agent` talks to the other groups.
+
+A plain cluster has no agent. But a log entry can turn it into group 0 at any time, or back, and
+slots can move. `GroupReplica` follows those changes, and deals with the clients that they affect.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +42,7 @@ from pyraft_fast.future import Future
 
 
 class GroupHost(Protocol):
-    """The parts of `Service` that are used here."""
+    """The parts of `NodeService` that are used here."""
 
     host: Host
     settings: Settings
@@ -60,6 +68,7 @@ class GroupReplica(Replica):
         self._has_joined = self._is_grouped = False
         self._owned = self._served = NONE
         self.router.on_change = self._changed
+
         if self.settings.group_number is not None:
             self._begin()
         elif left_out := sorted(log.parent.name for log in group_logs(self.settings.folder)):
@@ -69,6 +78,7 @@ class GroupReplica(Replica):
             )
 
     def _begin(self) -> None:
+        """Create the agent, and turn on slot checks and forwarding. Raises ConfigError."""
         agent = self.agent = Agent(self)
         self.router.commands = GroupCommands(agent).table()
         self._gate.router = self.router
@@ -76,7 +86,7 @@ class GroupReplica(Replica):
         self._service.waits.put_back_elsewhere = agent.forwarder.put_back
 
     def _end(self, agent: Agent) -> None:
-        """The cluster has given up its groups. A node that is told to be in one begins anew."""
+        """Undo `_begin` after CLUSTER UNGROUP, unless this node's own flags ask for a group."""
         self._is_grouped, self._owned, self._served = False, NONE, NONE
         if self._availability.is_current:
             self.host.log_warn("this cluster has no groups any more, and serves plain clients")
@@ -103,6 +113,7 @@ class GroupReplica(Replica):
             if self.agent is not None:
                 self._end(self.agent)
             return
+
         if not self._is_grouped and state.number == FIRST and self._availability.is_current:
             self._announce()
         self._is_grouped = True
@@ -116,10 +127,14 @@ class GroupReplica(Replica):
                     client.drop_replies(RaftException("the cluster is being divided into groups"))
         if self.agent is None:
             return
+
         self.agent.wake()
         if state.number and state.cluster and not self._has_joined:
             self._has_joined = True
             self._check_early_clients()
+
+        # Another group will take the writes to slots that are frozen for a move or have left. We
+        # will not see those writes, so clients must drop what they have cached.
         move = None if state.export is None else state.export.move
         served = state.owned - move.slots if move and move.phase == FROZEN else state.owned
         if self._served - served:

@@ -1,6 +1,11 @@
-"""The two things that every node does so that a dedicated process can import its program.
+"""Hooks that let a *dedicated process* find the node in the user's program.
 
-It notes which modules make and start it. And during that import, it leaves its start for later.
+A web server's node can run in a process of its own (`_server.relay`). That process needs the
+program's machines and handlers, so it imports the program. Two things make this work:
+
+- Every node notes which modules create and start it, so that we know what to import.
+- During that import, `node.start()` only reports to `postpone_start`. The dedicated process decides
+  when the node really starts.
 """
 
 from __future__ import annotations
@@ -14,7 +19,7 @@ MAIN_MODULES: Final = ("__main__", "__mp_main__")
 
 # Set while a dedicated process imports the program. It gets the node, and the real start.
 postpone_start: Callable[[Any, Callable[..., None]], None] | None = None
-# The nodes that such an import has made. A factory may keep its node to itself.
+# The nodes that such an import has created, including those that no global variable refers to.
 imported_nodes: Final[list[Any]] = []
 
 
@@ -29,7 +34,7 @@ def modules_being_imported() -> list[str]:
 
 
 def calling_module() -> str:
-    """The module that has called us, through the standard library or directly, or ""."""
+    """Return the nearest caller's module outside pyraft_fast and the standard library, or ""."""
     for frame, _ in traceback.walk_stack(sys._getframe()):
         name = frame.f_globals.get("__name__", "")
         package = name.partition(".")[0]

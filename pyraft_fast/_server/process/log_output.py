@@ -48,7 +48,7 @@ def file_handler(name: str) -> logging.Handler:
 
 
 class ReopeningHandler(logging.handlers.RotatingFileHandler):
-    """Also follows the name when logrotate or another worker has moved the file."""
+    """A rotating log file that is reopened when logrotate or another worker has moved it."""
 
     def emit(self, record: logging.LogRecord) -> None:
         """Write a line. If no new file can be made, it goes to the old one."""
@@ -78,10 +78,14 @@ class NonBlockingHandler(logging.Handler):
         except Exception:
             self.handleError(record)
             return
+
+        # After one dropped line, drop all until the backlog is empty. That leaves a single gap,
+        # right where the notice about it appears.
         if self._dropped or len(self._backlog) >= BACKLOG_BYTES_MAX:
             self._dropped += 1
         else:
             self._backlog += line
+
         if not (self._write_backlog() or self._has_thread):
             with contextlib.suppress(RuntimeError):  # no thread is left; the next line tries again
                 threading.Thread(target=self._catch_up, name="pyraft-log", daemon=True).start()
@@ -108,6 +112,7 @@ class NonBlockingHandler(logging.Handler):
                 return False
             except (OSError, ValueError):  # the reader has gone for good
                 backlog.clear()
+
             if self._dropped and not backlog:
                 text = f"{self._dropped:,} log lines were dropped, because nothing read them"
                 self._dropped = 0

@@ -1,6 +1,6 @@
 """Gathers the fields for INFO and related commands from what the serving loop already knows.
 
-Nothing here waits. Those about consensus come from its last status, which is at most a second old.
+Nothing here waits. Fields about consensus come from its last status, which we request every second.
 `_commands.admin.info` documents the keys.
 """
 
@@ -50,7 +50,10 @@ def _links(settings: Settings) -> str:
 
 
 def _role(service: NodeService) -> RoleStatus:
-    """If consensus is stuck, the other nodes have long given up on this one."""
+    """Return the role to report. With a stuck consensus process, we claim to know no leader.
+
+    Its last report may say that we lead, although the others have long since elected another node.
+    """
     role = service.shard.role
     if service.readiness.is_consensus_stuck:
         return RoleStatus(role.role.replace("leader", "follower"), role.term, "", "", False)
@@ -65,7 +68,7 @@ def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
 
 
 def _statistics(service: NodeService) -> dict[str, object]:
-    """Return statistics of clients, commands, memory and timers. Those of commands are live."""
+    """Return statistics of clients, commands, memory and timers. `command_stats` is not a copy."""
     shard, stats = service.shard, service.front.stats
     return {
         **shard.memory.info(),
@@ -89,7 +92,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
 
 
 def _writes_refused(service: NodeService) -> str:
-    """Why a node that may well be ready takes no writes, or ""."""
+    """Return why this node refuses writes although it may serve reads, or "" if it does not."""
     gate, fill = service.front.gate, service.shard.memory.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
@@ -150,6 +153,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     }
     if service is None:
         return found
+
     shard, consensus = service.shard, service.link.process
     role, status = _role(service), service.status
     wal, members = dict(status.get("wal", {})), known_members(service)

@@ -1,4 +1,4 @@
-"""Reacts when a node has lost its majority. An ordinary election is too short for that.
+"""Reacts when a node has had no leader for longer than an ordinary election takes.
 
 The node first warns. Later it sends away the clients that wait for jobs or messages: the other
 nodes may be going on without it, and those clients would never find out.
@@ -30,7 +30,10 @@ class Outage:
         self._warned_at: float | None = None
 
     def check(self, is_serving: bool, now: float, peers: Sequence[dict[str, Any]] = ()) -> None:
-        """Call this when the role changes, and every second. `peers` are those of the status."""
+        """Warn or send clients away if it is time. Call it on role changes, and every second.
+
+        `peers` comes from the status of consensus, and only adds detail to the warning.
+        """
         if is_serving:
             if self._since is not None and self._warned_at is not None:
                 self._host.log_info(f"the majority is back after {now - self._since:.0f} s")
@@ -55,7 +58,10 @@ class Outage:
 
 
 def _contact(peer: dict[str, Any]) -> str:
-    """A link that is open may still carry nothing, as through a proxy that hangs."""
+    """Describe a peer for the warning, with the time since we last heard from it.
+
+    An open link alone proves nothing, since it may lead to a proxy that hangs.
+    """
     silent_ms = peer["contact_ms"]
     heard = "never heard" if silent_ms < 0 else f"last heard {silent_ms / 1000:.1f} s ago"
     return f"; node {peer['nid']} at {peer['addr']}: {heard}" + ", no link" * (not peer["up"])

@@ -1,4 +1,10 @@
-"""Warnings about unprotected ports, and protected mode."""
+"""Guards against a node that is open to the network by mistake.
+
+A node has two ports to protect: the clients' port needs a password or certificates, and the next
+one, for other nodes, needs a secret or certificates. At the start we warn if either is reachable
+without. With `--protected`, as in Redis' protected mode, clients from other hosts are also refused
+as long as there is no password.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +15,10 @@ from pyraft_fast.errors import Denied
 
 
 def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
-    """Return a warning for each way that strangers could access the node."""
+    """Return a warning for each way that strangers could access the node.
+
+    `lets_in` means that the user `default` needs no password.
+    """
     warnings = []
     if settings.has_peer_auth and settings.accept_unproven:
         warnings.append(
@@ -18,6 +27,7 @@ def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
         )
     if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
         return warnings
+
     if lets_in and _lets_anyone_in(settings) and not settings.protected:
         warnings.append(
             f"other hosts can reach port {settings.port}, and it needs no password, so anyone "

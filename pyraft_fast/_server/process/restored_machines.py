@@ -1,13 +1,20 @@
 """Adjusts the machines in a backup for the new cluster, and says what it has done.
 
-Two things need that. The counters of our ready-made machines must jump ahead (`counters`), and
-timers name a setting of the old cluster's clock (`timer_holds`). We touch only what is known to be
-one of those, and there are two ways to know:
+Two things would go wrong if they were copied as they are:
 
-    restore            has no classes, but from level 10 on the catalog has each machine's kind
-    the first start    has the classes, and adjusts what is left before it founds the cluster
+- Counters. If the backup has lock token 7 and the old cluster went on to 9, the new one would issue
+  8 again. So the counters of our ready-made machines jump ahead.
+- Timers. They record the old cluster's *shift*, the wall clock minus the log's clock. The new
+  cluster's shift starts at 0.
 
-Both run the same `Adjuster` over the items. `Unadjusted` is what the first hands to the second.
+We change an item only if we know its machine's *kind*: which ready-made class it is, and which of
+its tables have timers. So there are two passes, and `Unadjusted` lists what the first has left:
+
+    Adjuster        in the restore      asks the backup's catalog, which has kinds from level 10 on
+    ClassAdjuster   at the first start  asks the program's classes
+
+A backup is a stream of items `(key, type code, value, deadline)`. An item with the code DATABASE
+begins a new store, and its key is that store's *title*, such as "orders.items".
 """
 
 from __future__ import annotations
@@ -25,12 +32,12 @@ from pyraft_fast._commands.state.counters import COUNTERS, Item, State, advanced
 from pyraft_fast._commands.state.kinds import Kinds, RecordedKinds, read_kinds, split_title
 from pyraft_fast._commands.state.timer_holds import ALL, HOLDS, may_be_timer, with_clock_reset
 
-TASK_LOCK: Final = "leader-tasks"  # that name is ours, and its class is added only for a task
+TASK_LOCK: Final = "leader-tasks"  # a reserved name, so its kind is known without a class
 KindsOf: TypeAlias = Callable[[str, int], Kinds | None]  # by a machine's name and version
 
 
 def is_machine_title(title: str) -> bool:
-    """Whether a named store has live data of a machine, and is none of the node's own."""
+    """Whether a store has a machine's live data, as opposed to the node's own bookkeeping."""
     return "@" not in title and ":" not in title and title not in (SESSIONS, ANSWERS, HASHES)
 
 
@@ -39,12 +46,12 @@ class Unadjusted(msgspec.Struct):
 
     shift_ms: int  # of the old cluster's clock
     machines: dict[str, int] = {}  # with their versions; 0 for one that is not in the catalog
-    tables: set[str] = set()  # the titles of those that may hold timers, if there is a shift
+    tables: set[str] = set()  # titles of the tables that may hold timers, if there is a shift
     seed: bytes = b""  # of the file that they are in, so that no file is adjusted twice
-    has_lacked_classes: bool = False  # a start has left them too
+    has_lacked_classes: bool = False  # the node has already started once without their classes
 
     def only(self, machines: list[str], seed: bytes) -> Unadjusted:
-        """What is left after a start without the classes of these machines."""
+        """Return the work that remains after a start that lacked the classes of `machines`."""
         versions = {machine: self.machines[machine] for machine in machines}
         tables = {title for title in self.tables if split_title(title)[0] in machines}
         return Unadjusted(self.shift_ms, versions, tables, seed, has_lacked_classes=True)
@@ -69,7 +76,7 @@ class Adjuster:
         return self._advance_counters(self._adjust_timers(self._read_catalog(items)))
 
     def add_machine(self, machine: str) -> None:
-        """The backup has a machine of this name. It may have no items yet."""
+        """Register a machine of the backup: in `counters`, or in `unadjusted` if it has no kind."""
         recorded = self._catalog[machine]
         kinds = Kinds("TaskLock") if machine == TASK_LOCK else recorded.kinds
         if kinds is None:
@@ -80,10 +87,12 @@ class Adjuster:
             self.counters[machine] = kinds.machine
 
     def _has_timers(self, title: str) -> bool | None:
+        """Whether a table holds timers, or None if the catalog does not say."""
         machine, table = split_title(title)
         return self._catalog[machine].has_timers(table)
 
     def _read_catalog(self, items: Iterable[Item]) -> Iterator[Item]:
+        """Pass all items on unchanged, and register the machines that they reveal."""
         title: int | str = 0
         for item in items:
             if item[1] == DATABASE:
@@ -96,6 +105,7 @@ class Adjuster:
             yield item
 
     def _adjust_timers(self, items: Iterable[Item]) -> Iterator[Item]:
+        """Move timers to the new clock. If asked to, add a *hold* that keeps all from running."""
         title = ""
         has_timers: bool | None = False
         for key, code, stored, deadline in items:
@@ -106,7 +116,7 @@ class Adjuster:
                 self.timer_count += is_machine_title(title)
                 stored = with_clock_reset(stored, self._shift_ms)
             elif has_timers is None and may_be_timer(title, stored):
-                # We count these too: a needless hold is announced, and a missing one does harm.
+                # A guess must not change an item, but it is enough to hold the timers.
                 self.timer_count += 1
                 if self._shift_ms:
                     self.unadjusted.tables.add(title)
@@ -148,7 +158,7 @@ class Adjuster:
 
 
 class ClassAdjuster(Adjuster):
-    """The pass at the first start. It asks the program's classes, about what is `left` alone."""
+    """The second pass. It adjusts only the machines in `left`, by the program's classes."""
 
     def __init__(self, left: Unadjusted, floor: int, kinds_of: KindsOf) -> None:
         super().__init__(left.shift_ms, floor)
@@ -173,7 +183,7 @@ class ClassAdjuster(Adjuster):
         return bool(self.counters or self._timers)
 
     def add_machine(self, machine: str) -> None:
-        """The first pass has dealt with the kinds in the catalog."""
+        """Do nothing, because the first pass has adjusted the machines with a recorded kind."""
 
     def _has_timers(self, title: str) -> bool:
         return title in self._timers

@@ -2,6 +2,9 @@
 
 The shard is this node's replica of the data. The front holds its clients and what they share.
 Call `start` once. After `stop`, keep the loop running until `stopped` is done.
+
+The shard may not import the front. So it reports events to `NodeService`, such as a new role or the
+loading of a snapshot, and the methods here work out what they mean for clients.
 """
 
 from __future__ import annotations
@@ -82,6 +85,7 @@ class NodeService:
         self.settings = settings
         self.loop = loop
         self.system = system
+
         shard = self.shard = Shard(
             host,
             settings,
@@ -98,6 +102,7 @@ class NodeService:
         self.availability = shard.availability
         self.saving = shard.saving
         self._arm = shard.housekeeping.sweep_soon
+
         # A load balancer may take a client's id to another node, where it must mean nobody. So each
         # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
         last_id = system.new_rng().randrange(2**50, 2**52)
@@ -122,6 +127,7 @@ class NodeService:
         self.startup_access = StartupAccess(
             host, loop, settings.folder, system.disk, shard, self.readiness
         )
+
         self.waits = Waits(loop, front)
         shard.dispatch_table.attach_waits(self.waits)
         front.slow_log.choose(settings)
@@ -132,6 +138,8 @@ class NodeService:
             front, self.startup_access, shard.applier, refuse_stranger=stranger
         )
         self.grouping = GroupReplica(self)
+
+        # Handlers reach the clients and the log through these hooks on the store.
         store = host.store
         store.databases.users.attach_log(
             propose=self.grouping.share, catch_up=shard.reader.catch_up
@@ -140,13 +148,14 @@ class NodeService:
         tracking = TrackingTable(front, shard.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
         self.switching = SentinelEvents(store.channels, host.nid, settings.sentinel_name)
+
         self._is_removed = False
         self._outage = Outage(host, settings, send_away=self._send_away)
         self.status: dict[str, Any] = {}
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
         self.all_stop = False  # the whole cluster is stopping
-        self.writes_last = False  # a snapshot that the stop waits for, however long it takes
+        self.writes_last = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
         self.worker_port: WorkerPort | None = None
         self._stop: ShutdownSequence | None = None
@@ -276,15 +285,17 @@ class NodeService:
         close_all(self.host, reason)
 
     def _removal_changed(self) -> None:
-        """The node has left the cluster, or is back. Once it is out, nothing is worth waiting for.
+        """Fail all pending commands if the node was removed, or accept commands if it is back.
 
-        No write of this node takes effect after the entry that removes it. If that entry has not
-        arrived, the writes that were sent may have come before it.
+        No write of this node takes effect after the entry that removes it. If we have applied that
+        entry, our pending writes have certainly failed. Otherwise they may precede it in the log,
+        and get UNCERTAIN.
         """
         shard = self.shard
         out = "this node was removed from the cluster"
         shard.turn.apply_remaining()
         is_applied = shard.applier.incarnation in shard.applier.members.removed
+
         self._is_removed = not self._is_removed
         if not self._is_removed:
             if self.state.is_stopping:
@@ -292,6 +303,7 @@ class NodeService:
             else:
                 self.front.gate.reopen()
             return
+
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
         self.front.gate.close(error)
@@ -302,6 +314,7 @@ class NodeService:
         close_all(self.host, out)
 
     def entries_skipped(self) -> None:
+        """A snapshot is being loaded, so subscribers will miss the entries that it covers."""
         if not self.state.started.done():
             self.loop.call_later(QUIET_LOAD_SECONDS, self._open_while_loading)
         self.grouping.count_load()
@@ -320,6 +333,7 @@ class NodeService:
         self.front.halt("the node's data differ from the others'")
 
     def ended(self) -> None:
+        """Finish the shutdown, now that consensus has exited."""
         if self._stop is not None:
             self._stop.over()
 
@@ -349,8 +363,9 @@ class NodeService:
         """Try to propose a write without the serving thread. Any thread may call this."""
         if self.waits.posted or not self.front.calls.send_direct(call, self.system.monotonic()):
             return False
+
         self.front.stats.count_commands(1)
-        self._arm.from_any_thread()  # a sweep that begins after this sees the batch
+        self._arm.from_any_thread()  # so that the write can time out
         return True
 
     def propose(self, words: Words) -> Future:
@@ -361,7 +376,7 @@ class NodeService:
         return call.future
 
     def _share(self, values: dict[str, str]) -> Future | None:
-        """Change settings on all nodes. None: for now they can be changed only on this one."""
+        """Change settings on all nodes. Returns None if they can be changed only here for now."""
         if not (self.shard.reader.alone and self.availability.is_current):
             return None
         return self.grouping.share([shared_settings.SHARE, values])
@@ -369,12 +384,13 @@ class NodeService:
     # Every second
 
     def refresh_status(self) -> None:
-        """Keep the status that INFO shows no older than a second."""
+        """Ask consensus for its status, do all parts' periodic work, and repeat in a second."""
         if self.state.is_stopping:
             return
         if self.link.process is not None:
             self.readiness.status_requested()
             self.link.ask_status(self._status_received)
+
         self.shard.housekeeping.second_passed(self.status.get("peers", []))
         is_serving = self.shard.role.serving and self.availability.is_current
         self.timers.second_passed(is_serving and not self.shard.takeover.was_leader_busy)
@@ -384,6 +400,7 @@ class NodeService:
         if self.ports is not None:
             self.ports.second_passed()
         self._watching.second_passed()
+
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 
     def _status_received(self, status: dict[str, Any]) -> None:

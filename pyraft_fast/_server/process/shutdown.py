@@ -1,5 +1,8 @@
 """Graceful shutdown: every client learns whether its command ran.
 
+If a node simply closed its sockets, each write in flight would have an unknown outcome, and the
+cluster might be without a leader until an election. So it stops in three steps:
+
     finish    refuse new commands; commit, apply and answer those in flight
     leave     hand over leadership, disconnect from the other nodes, apply what is committed,
               and write a last snapshot if one is needed
@@ -7,7 +10,7 @@
 
 From `leave` on, a refusal also closes its connection, before the client can send another command.
 Idle connections close last. Each step has a time limit, so a fault may cause UNCERTAIN answers but
-cannot prevent the shutdown.
+cannot prevent the shutdown. Only the last snapshot may take as long as it needs.
 """
 
 from __future__ import annotations
@@ -41,7 +44,10 @@ def refusal() -> TryAgain:
 
 
 def needs_last_snapshot(shard: Shard) -> bool:
-    """Whether a snapshot would spare the next program a replay of this one's commands."""
+    """Whether a replay of the log would need the program's code, and a snapshot can prevent that.
+
+    The node may be stopping for an upgrade, after which its handlers could do something else.
+    """
     return shard.saving.replay_needs_program and shard.state.is_whole() and not shard.stall
 
 
@@ -79,11 +85,14 @@ class ShutdownSequence:
         now = service.loop.time()
         self._until = now + seconds - LEAVE_SECONDS_MAX
         self._seen = self._applier.index, now
+
         if self._ports is not None:
             self._ports.stop_accepting()
         self._link.restarts.cancel()
         service.waits.end_all(refusal())
         self._front.gate.closed = self._front.gate.closed or refusal()
+
+        # Commands that were held now meet the closed gate, and get their refusal.
         self._proposer.reclaim()
         self._front.calls.retry()
         self._front.resume()
@@ -93,11 +102,13 @@ class ShutdownSequence:
     # Finish
 
     def _finish(self) -> None:
+        """Poll until the commands in flight are answered or time is up, and then leave."""
         service = self._service
         if self._is_over:  # consensus has ended
             return
         if not (self._shard.role.serving or self._proposer.is_awaited_sent):
             self._refuse_rest()  # there is no leader to send it to
+
         can_answer = self._link.process is not None and self._state.is_sound()
         may_wait = can_answer and service.loop.time() < self._until
         if may_wait and not self._is_finished():
@@ -113,6 +124,7 @@ class ShutdownSequence:
             self._seen = index, now
         if service.all_stop and now - self._seen[1] < QUIET_SECONDS:
             return False
+
         is_idle = self._link.requests.idle and service.grouping.is_idle
         return is_idle and self._front.is_answered()
 
@@ -135,6 +147,7 @@ class ShutdownSequence:
     # Leave
 
     def _leave(self) -> None:
+        """Ask consensus to disconnect. It hands over leadership first, unless all nodes stop."""
         service, consensus = self._service, self._link.process
         self._shard.expiry.lead(False)
         self._front.is_parting = True
@@ -142,6 +155,7 @@ class ShutdownSequence:
         if consensus is None:
             self.over()
             return
+
         left = Future(("leave",))
         # The loop takes the next step: a future would only log its errors.
         left.add_serving_callback(lambda _: service.loop.call_soon(self._left))
@@ -151,7 +165,7 @@ class ShutdownSequence:
         service.loop.call_later(LEAVE_SECONDS_MAX, left.set, None)
 
     def _left(self) -> None:
-        """Continue after consensus has left the cluster, timed out or died."""
+        """Continue after consensus has disconnected from the other nodes, timed out or died."""
         if not self._is_over:
             self._turn.apply_remaining()
             self._write_last()
@@ -172,6 +186,7 @@ class ShutdownSequence:
     # End
 
     def _end(self) -> None:
+        """Ask consensus to exit. `over` follows when it has, or after a time limit."""
         service = self._service
         service.writes_last = False
         if self._link.process is not None:
@@ -194,10 +209,12 @@ class ShutdownSequence:
         self._shard.drop_consensus()
         self._refuse_rest()
         self._shard.monitor.stop()
+
         before = self._shard.role
         self._shard.roles.current = RoleStatus(NO_ROLE.role, before.term, "", "", False)
         if before.role == "leader":
             self._shard.events.callbacks.notify("on_leader_lost")
+
         # Leave time to read and refuse commands that were pipelined behind the last answers.
         self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)
 
@@ -211,6 +228,7 @@ class ShutdownSequence:
         if has_connections and now < self._silent_at + UNREAD_SECONDS_MAX:
             service.loop.call_later(POLL_SECONDS, self._close)
             return
+
         if self._ports is not None:
             self._ports.close()
         if not self._state.started.done():

@@ -71,6 +71,7 @@ def on_signals(
     }
     for number in taken:
         signal.signal(number, handle)
+
     try:
         yield
     finally:
@@ -112,6 +113,7 @@ def program_handles_sigterm() -> bool:
 
 
 def _is_of_program(handler: object) -> bool:
+    """Whether the program installed this handler, and not Python, `asyncio.run` or this module."""
     if not callable(handler) or handler is signal.default_int_handler:
         return False
     return not _is_of_asyncio(handler) and getattr(handler, "__module__", "") != __name__

@@ -1,4 +1,7 @@
-"""The `pyraft-fast` command sets up its own process here. A node in a program does not."""
+"""Process-wide setup for the `pyraft-fast` command: the limit of open files, and PID 1's duties.
+
+A node inside a user's program does neither, because that process is not ours to change.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +30,14 @@ def fork_under_init() -> None:
     PID 1 of a container inherits every process whose parent has died, such as what a probe leaves
     behind. The node cannot reap those itself, or it would take the statuses of its own children.
     """
+    # Block the signals before the fork, so that none is lost before `sigwait`.
     awaited = {signal.SIGCHLD, *FORWARDED}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
     node = os.fork()
     if not node:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
         return
+
     while True:
         number = signal.sigwait(awaited)
         if number in FORWARDED:
@@ -40,4 +45,6 @@ def fork_under_init() -> None:
         while (ended := os.waitpid(-1, os.WNOHANG))[0]:
             if ended[0] == node:
                 status = os.waitstatus_to_exitcode(ended[1])
+
+                # Like a shell, report a death by signal N as 128 + N.
                 os._exit(status if status >= 0 else 128 - status)

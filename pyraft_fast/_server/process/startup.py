@@ -1,4 +1,9 @@
-"""Prepares a node's folder and ports, and warns about likely configuration mistakes."""
+"""Prepares a node's folder and ports, and warns about likely configuration mistakes.
+
+This runs in the thread that starts the node, so a StartError reaches the caller. The warnings are
+for mistakes that would otherwise show only later: a mistyped id starts an empty node, and a
+loopback address leaves a node that no other host can reach.
+"""
 
 from __future__ import annotations
 
@@ -111,7 +116,11 @@ def _refuse_swapped(settings: Settings, idle: list[str]) -> None:
 
 
 def _doubts_about_failovers(settings: Settings) -> list[str]:
-    """Commands do not wait longer unasked, since Redis clients resend a write that takes long."""
+    """Warn if commands would time out before an election can replace a dead leader.
+
+    We do not extend their wait ourselves. Redis clients resend a write that outlasts their own
+    timeout, so the operator has to raise both.
+    """
     failover_seconds = 2 * settings.election_ms[1] / 1000  # the first vote may be split
     needed_seconds = math.ceil(failover_seconds - LEADERLESS_SECONDS_MAX)
     if settings.failover_wait_seconds >= needed_seconds:
@@ -180,12 +189,15 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
     yield listen(main, port, CLIENT_BACKLOG, "for clients", has_both_families=is_alone)
     peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
     yield listen(main, peer_port, PEER_BACKLOG, "for other nodes")
+
+    # Skip a second name of one address, as in `localhost 127.0.0.1`, and optional addresses that
+    # this host does not have.
     hosts = [main, *(address.removeprefix(OPTIONAL) for address in binds)]
     taken: set[str] = set()
     for host in hosts:
         address = resolve_host(host) or host
         if address in taken or (OPTIONAL + host in binds and host != main and not _is_here(host)):
-            continue  # as with `localhost 127.0.0.1`
+            continue
         taken.add(address)
         if host != main:
             yield listen(host, port, CLIENT_BACKLOG, "for clients", has_both_families=False)

@@ -1,4 +1,8 @@
-"""The serving process's `System`, which also accepts clients and forks for snapshots."""
+"""The serving process's `System`, which also accepts clients and forks for snapshots.
+
+A node reaches clocks, random numbers and the disk through a `System`, so that the simulator can
+replace them and run a whole cluster from one seed. `OS` is the real one.
+"""
 
 from __future__ import annotations
 

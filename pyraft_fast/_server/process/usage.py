@@ -1,4 +1,8 @@
-"""A node's figures for monitoring beyond INFO: its processes, disk and certificates."""
+"""A node's figures for monitoring beyond INFO: its processes, disk and certificates.
+
+The status page, the metrics and the probes (`_server.web`) run in another thread. They get these
+figures through `Engine.observe`, which calls `gather` in the serving thread.
+"""
 
 from __future__ import annotations
 
@@ -44,8 +48,13 @@ def usage_of(pid: int) -> Usage:
 
 
 def _facts_of(service: Any) -> dict[str, float]:
-    """A service's numbers, or none. All nodes have the same data, so all would fail alike."""
+    """Return the numbers that one of the program's services reports, or {} if that fails.
+
+    An error must not escape and stop the node. All nodes have the same data, so it could stop them
+    all.
+    """
     try:
+        # Adding 0 rejects values that are not numbers.
         return {name: value + 0 for name, value in service.facts().items()}
     except Exception as error:
         if service.name not in _FAILED:
@@ -58,6 +67,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     """Return the fields of INFO plus those for monitoring. Loop thread only."""
     found = node_status.gather(host, settings, service)
     service.readiness.report()  # the other nodes must know before a probe does
+
     shard, writer, ports = service.shard, service.saving.writer, service.ports
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
     found.update(
