@@ -68,10 +68,12 @@ class BufferLimits:
             return False
 
         limit = self.output["pubsub" if client.is_subscribed() else "normal"]
-        if not 0 < limit.soft_bytes < size:
+        if 0 < limit.soft_bytes < size:
+            over_since = self._over_since.setdefault(client.id, now)
+            if now - over_since > limit.soft_seconds:
+                return True
+        else:
             self._over_since.pop(client.id, None)
-        elif now - self._over_since.setdefault(client.id, now) > limit.soft_seconds:
-            return True
         return 0 < limit.hard_bytes < size
 
     def enforce(self, clients: Iterable[Client]) -> None:

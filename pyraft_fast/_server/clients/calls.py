@@ -231,11 +231,9 @@ class CallQueue:
         """
         reader = self.reader
         words = call.words
-        command = (
-            self._dispatch_table.for_calls.get(words[0])
-            if words and type(words[0]) is str
-            else None
-        )
+        if not words or type(words[0]) is not str:
+            return False
+        command = self._dispatch_table.for_calls.get(words[0])
         if (
             command is None
             or not command.write
@@ -250,7 +248,9 @@ class CallQueue:
         if gate.admit(self._thread_caller, command, words) is not None:
             return False
 
-        call.calls, is_sent = self, False  # the answer may come before this thread goes on
+        # Count the call first, because its answer may come before this thread goes on.
+        is_sent = False
+        call.calls = self
         self.count += 1
         try:
             is_sent = reader.proposer.send_direct(call, words, now)
@@ -300,17 +300,17 @@ class CallQueue:
         if verdict is WAIT:
             return False
         if verdict is not None:
-            (
-                self._dispatch_table.unknown if command is None else command.whole.stats_for(words)
-            ).refuse(verdict)
+            if command is None:
+                self._dispatch_table.unknown.refuse(verdict)
+            else:
+                command.whole.stats_for(words).refuse(verdict)
             call.finish(verdict)
             return True
 
         command = command.chosen_by(words)
-        if (
-            command.whole is not command and call.future.is_abandoned
-        ):  # it would take a job for nobody
-            call.finish(None)
+        may_block = command.whole is not command
+        if may_block and call.future.is_abandoned:
+            call.finish(None)  # it would take a job for a caller that has cancelled
         elif not (command.write or command.read):
             call.finish(handed_out(self.reader.run_alone(call, command, words)))
         elif self.count >= CALLS_MAX or (command.write and self.reader.proposer.flow.is_full):

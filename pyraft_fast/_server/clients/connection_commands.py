@@ -329,11 +329,14 @@ def describe(connection: Connection) -> str:
     transaction, subscriber = connection.transaction, subscriptions.find(connection)
     queued = len(transaction.commands) if isinstance(transaction, Transaction) else -1
     database = -1 if connection.target == NOWHERE else database_of(connection.target)
-    flags = (
-        "O" * (connection in connection.front.monitors)
-        + "P" * (subscriber is not None)
-        + "b" * (connection.parked is not None)
-    )
+
+    flags = ""
+    if connection in connection.front.monitors:
+        flags += "O"
+    if subscriber is not None:
+        flags += "P"
+    if connection.parked is not None:
+        flags += "b"
     flags += tracking.flags_of(connection)
 
     return (

@@ -211,6 +211,7 @@ class Dispatcher:
                 if client.waiting or client.writing_paused:
                     return  # earlier answers have to arrive, or be read, first
             elif not self.input.has_more and self.input.parser.failure is None:
+                # All input is dispatched. A stopping node closes before more can arrive.
                 if (
                     self._front.is_parting
                     and self.input.is_reading
@@ -386,7 +387,8 @@ class Dispatcher:
     def _refuse(self, command: BoundCommand | None, words: list[str], error: RaftException) -> None:
         """Answer a command with the gate's error, and apply the side effects of that refusal."""
         client = self.connection
-        if (command is None or not command.least <= len(words) <= command.most) and is_http(words):
+        is_malformed = command is None or not command.least <= len(words) <= command.most
+        if is_malformed and is_http(words):
             # The body of an HTTP request must not be run as commands.
             client.close()
             error = http_error()

@@ -154,10 +154,11 @@ class Permissions:
         """
         for connection in list(connections_of(self._front).values()):
             caller = connection.caller
-            granted, caller.provisional = caller.provisional, None
-            if granted not in (None, caller.user.encode()) and (
-                connection.last_command or self.begin(connection) is not None
-            ):
+            rules_at_login = caller.provisional
+            caller.provisional = None
+            if rules_at_login is None or rules_at_login == caller.user.encode():
+                continue
+            if connection.last_command or self.begin(connection) is not None:
                 self._close(connection)
 
     # Authorization

@@ -16,9 +16,10 @@ import secrets
 import threading
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import Any, BinaryIO, Final
+from typing import BinaryIO, Final, cast
 
 from pyraft_fast._base.limits import BACKUPS_MAX, KIB
+from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
 from pyraft_fast._commands.state.store import Store
@@ -75,7 +76,7 @@ def sync(connection: Connection, words: Words) -> Export:
 class Export(ParkedReply):
     """One transfer. It starts after a linearizable read, so it has every acknowledged write."""
 
-    def __init__(self, connection: Any) -> None:
+    def __init__(self, connection: Connection) -> None:
         super().__init__(("sync",))
         self.otherwise = NO_REPLY
         self._connection = connection
@@ -99,7 +100,8 @@ class Export(ParkedReply):
             self.set(error)
             return
 
-        write = partial(_write, front.host.store, front.host.settings.export_format, self._warning)
+        settings = cast(AdminHost, front.host).settings
+        write = partial(_write, front.host.store, settings.export_format, self._warning)
         try:
             with front.host.data_lock:
                 self._child = ForkedChild(write, open_pipe(PIECE_BYTES))

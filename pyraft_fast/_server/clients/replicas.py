@@ -9,11 +9,14 @@ answers with the number that is guaranteed.
 
 from __future__ import annotations
 
+import asyncio
 import math
-from typing import Any, Final
+from typing import Final, cast
 
 from pyraft_fast._commands.admin.copies import CopyRequest
+from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.words import Words
+from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast.future import Future
 
@@ -21,19 +24,26 @@ FIRST_PAUSE_SECONDS: Final = 0.001
 PAUSE_SECONDS_MAX: Final = 0.1
 
 
-def wait(connection: Any, words: Words) -> object:
+def wait(connection: Connection, words: Words) -> object:
     """Answer at once if a majority is enough, or else once the copies exist."""
-    wanted = CopyRequest(connection.front.host, words)
-    return wanted.reply() if wanted.is_met else Replication(connection.front, wanted, words)
+    host = cast(AdminHost, connection.front.host)  # the node that admin handlers get, too
+    wanted = CopyRequest(host, words)
+    if wanted.is_met:
+        return wanted.reply()
+    return Replication(host, connection.front.loop, wanted, words)
 
 
 class Replication(ParkedReply):
     """Polls consensus until enough nodes have what was committed when the client asked."""
 
-    def __init__(self, front: Any, wanted: CopyRequest, words: Words) -> None:
+    def __init__(
+        self, host: AdminHost, loop: asyncio.AbstractEventLoop, wanted: CopyRequest, words: Words
+    ) -> None:
         super().__init__(words)
         self.otherwise = wanted.reply()
-        self._host, self._loop, self._wanted = front.host, front.loop, wanted
+        self._host = host
+        self._loop = loop
+        self._wanted = wanted
         self._until = self._loop.time() + (wanted.timeout_ms / 1000 or math.inf)
         self._pause_seconds = FIRST_PAUSE_SECONDS
         self._index: int | None = None
@@ -56,7 +66,9 @@ class Replication(ParkedReply):
 
         # The first commit index stays the goal, or steady writes would keep moving it. `stable` is
         # how far our own log is on disk, and `match` how far a peer has it.
-        index = self._index = status["commit"] if self._index is None else self._index
+        if self._index is None:
+            self._index = status["commit"]
+        index = self._index
         matches = [peer["match"] for peer in status["peers"] if "match" in peer]
         wanted.count(status["stable"] >= index, [match >= index for match in matches])
         self.otherwise = wanted.reply()

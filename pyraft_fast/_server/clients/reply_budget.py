@@ -84,10 +84,10 @@ class ReplyBudget:
 
     def _reply_bytes(self, command: BoundCommand, words: list[str]) -> int:
         """Estimate a reply's size from the present data. Returns 0 if that is not possible."""
+        if command.estimate_reply is None:
+            return 0
         try:
-            return (
-                0 if command.estimate_reply is None else command.estimate_reply(self._host, words)
-            )
+            return command.estimate_reply(self._host, words)
         except RaftException:
             return 0
         except BaseException as error:

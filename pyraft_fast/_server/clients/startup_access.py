@@ -63,7 +63,10 @@ class StartupAccess:
     def use_copy(self) -> None:
         """Go by the saved copy of the users, if it belongs to this cluster."""
         cluster = self._link.cluster
-        match None if self._availability.is_current else read_small(self._path, self._disk):
+        if self._availability.is_current:
+            return
+
+        match read_small(self._path, self._disk):
             case [saved, dict(rules)] if saved == cluster:
                 self.has_copy = True
                 self._users.pin(rules)

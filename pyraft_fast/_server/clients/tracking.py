@@ -62,9 +62,8 @@ class TrackedClient:
         self.is_broken = False  # the other connection is gone
         self.reads_together = False  # its last read was part of a transaction
         self.dispatch_table: DispatchTable = connection.front.dispatch_table
-        self.known: Final[
-            dict[str, BoundCommand]
-        ] = {}  # always empty, so every command calls `find`
+        # The connection's cache of commands. It stays empty, so that every command calls `find`.
+        self.known: Final[dict[str, BoundCommand]] = {}
 
     # The interface of DispatchTable
 
@@ -151,9 +150,9 @@ class TrackingTable(Requester):
         """Turn tracking on for a client, or change its options."""
         client = self.clients.get(connection)
         if client is None:
-            client = self.clients[connection] = connection.dispatch_table = TrackedClient(
-                self, connection
-            )
+            client = TrackedClient(self, connection)
+            connection.dispatch_table = client
+            self.clients[connection] = client
             self._by_number[connection.id] = client
             connection.enter(connection.target)
             if len(self.clients) == 1:
@@ -210,7 +209,8 @@ class TrackingTable(Requester):
         # NOLOOP spares a client its own changes. If two clients change a key in one turn, both must
         # hear of it, so the key then has no author.
         if self._broadcast:
-            author, changed = self._applier.author() if by_command else None, self._changed
+            author = self._applier.author() if by_command else None
+            changed = self._changed
             for key in keys:
                 if changed.setdefault(key, author) is not author:
                     changed[key] = None

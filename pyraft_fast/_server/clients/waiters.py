@@ -284,15 +284,13 @@ class Waits:
         attempt had no effect. A waiter has `keys` only once it has been parked.
         """
         waiter = attempt.waiter
-        promised = self._front.promised
         waiter.is_trying = False
-        for key in attempt.promised:
-            promised[key] -= 1
-            if not promised[key]:
-                del promised[key]
+        self._release_promised(attempt)
 
         if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
-            value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
+            # A key changed its type while the attempt was in flight. Try again with revised words.
+            value = waiter.wait
+            waiter.has_missed = True
         if isinstance(value, ClusterDown) and waiter.outlasts_outages and not waiter.keys:
             self._park_unconfirmed(waiter)
 
@@ -325,6 +323,13 @@ class Waits:
         if is_gone and not isinstance(value, BaseException):
             self.give_back(waiter, value)
         self.touched({waiter.database: keys})  # there may be more for the next one
+
+    def _release_promised(self, attempt: WaiterCall) -> None:
+        promised = self._front.promised
+        for key in attempt.promised:
+            promised[key] -= 1
+            if not promised[key]:
+                del promised[key]
 
     def _park_unconfirmed(self, waiter: Waiter) -> None:
         """Park a new caller during an outage, if our possibly stale data have nothing for it.
@@ -361,7 +366,9 @@ class Waits:
     def give_back(self, waiter: Waiter, value: object) -> None:
         """Put back the elements that were taken for a caller that has gone."""
         words_of = waiter.command.spec.give_back
-        for words in () if words_of is None else words_of(waiter.cmd, decode_raw(value)):
+        if words_of is None:
+            return
+        for words in words_of(waiter.cmd, decode_raw(value)):
             self._put_back(words, waiter.worker_offset)
 
     def _put_back(self, words: Any, target: int) -> None:
@@ -479,7 +486,9 @@ class Waits:
                 if group is None:
                     chosen = [waiter for waiter in queue if _capacity(waiter, key, data) > 0]
                 else:  # wake only as many as there are elements
-                    chosen = list(islice(queue, max(0, _capacity(next(iter(queue)), key, data))))
+                    oldest = next(iter(queue))
+                    count = max(0, _capacity(oldest, key, data))
+                    chosen = list(islice(queue, count))
                 for waiter in chosen:
                     if group is not None and waiter.command.write:
                         self._try(waiter)  # ahead of whatever the pushing client sends next

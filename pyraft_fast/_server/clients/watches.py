@@ -68,7 +68,9 @@ class ClientWatches:
         # that has been broken in between.
         number = database_of(client.target)
         is_new = number not in known.databases
-        words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
+        words = [WATCH, list(known.watch), keys, is_new]
+        if number:
+            words.append(number)
         proposer.write(client, words, SYSTEM_TARGET)
         databases = (*known.databases, number) if is_new else known.databases
         self.by_client[client] = WatchEntry(known.watch, nbytes, databases)
@@ -139,7 +141,8 @@ class ClientWatches:
         straight into the `Transaction`, which only the client's node has.
         """
         _, name, writes, *databases = words
-        watch, (slot, is_watched) = Watch(*name[:3]), name[3:] or (None, True)
+        watch = Watch(*name[:3])
+        slot, is_watched = name[3:] or (None, True)
         transaction = self._waiting.pop(watch, None)
 
         known = [self._databases.enter(number).watches for number in databases or (0,)]

@@ -27,14 +27,7 @@ def report(settings: Settings, warnings: list[str], logfile: str | None) -> list
 
     `warnings` are those from reading the configuration file, and are printed first.
     """
-    # A start would create a missing folder, so its nearest existing parent must be writable.
-    folder = Path(settings.folder)
-    nearest = next(path for path in (folder, *folder.parents) if os.path.exists(path))
-    if not (nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK)):
-        raise ConfigError(f"this user cannot make or write the folder {folder}")
-    place = logfile if not logfile or os.path.exists(logfile) else Path(logfile).absolute().parent
-    if place and place != folder and not os.access(place, os.W_OK):
-        raise ConfigError(f"cannot log to {logfile}")
+    _check_writable(Path(settings.folder), logfile)
 
     # Load the configured users into a throwaway store, which checks their rules.
     users = Store().databases.users
@@ -48,3 +41,17 @@ def report(settings: Settings, warnings: list[str], logfile: str | None) -> list
         lines.append(f"users: {', '.join(users.configured)}")
     lines.append(f"ok: node {settings.nid} at {settings.addr}, with its data in {settings.folder}")
     return [*map(printable, lines)]
+
+
+def _check_writable(folder: Path, logfile: str | None) -> None:
+    """Raise ConfigError if the node could not write its data or its log file."""
+    # A start would create a missing folder, so its nearest existing parent must be writable.
+    nearest = next(path for path in (folder, *folder.parents) if os.path.exists(path))
+    if not (nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK)):
+        raise ConfigError(f"this user cannot make or write the folder {folder}")
+
+    if not logfile:
+        return
+    place = logfile if os.path.exists(logfile) else Path(logfile).absolute().parent
+    if place != folder and not os.access(place, os.W_OK):
+        raise ConfigError(f"cannot log to {logfile}")

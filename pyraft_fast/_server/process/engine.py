@@ -24,7 +24,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, cast
 
 from pyraft_fast._base.limits import CALLS_MAX
 from pyraft_fast._calling.program import too_many_calls
@@ -100,6 +100,20 @@ class RemoteEngine(Protocol):
     def catch_up(self) -> Future: ...
     def read(self, name: str, function: Callable[[], object]) -> PendingRead: ...
     def cluster(self) -> int: ...
+
+
+class ProgramMachines(Protocol):
+    """The part of `node.machines` that is used here. The server may not import its class."""
+
+    @property
+    def versions(self) -> MachineVersions: ...
+    def preview(self, name: str, part: str, offset: int, key: str | None) -> object: ...
+
+
+class MachineHost(Protocol):
+    """A host that has machines, as every `RaftNode` does."""
+
+    machines: ProgramMachines
 
 
 class Engine:
@@ -281,7 +295,7 @@ class Engine:
 
     def preview(self, machine: str, part: str, offset: int, key: str | None) -> Future:
         """Read some of a machine's state; see `machines._preview`."""
-        host: Any = self._host
+        host = cast(MachineHost, self._host)
         return self.read_here("state", partial(host.machines.preview, machine, part, offset, key))
 
     def may_view(self, name: str, password: str) -> bool:
@@ -366,7 +380,7 @@ class Engine:
         startup.clean_folder(settings.folder, settings.nid)
 
         settings.load = settings.load or restored(settings.folder, settings.nid)
-        machines = getattr(self._host, "machines", None)
+        machines: ProgramMachines | None = getattr(self._host, "machines", None)
         versions = MachineVersions() if machines is None else machines.versions
         finish_adjusting(settings.folder, settings.nid, versions.kinds_of)
         refuse_diverged(settings.folder, settings.nid)
@@ -593,9 +607,17 @@ class Engine:
         if service and is_delegated and not (target or self._calls) and service.send_direct(call):
             return future
 
+        self._enqueue(call)
+        return future
+
+    def _enqueue(self, call: Call) -> None:
+        """Queue a call for the serving thread, and wake that unless a wake-up is pending."""
         if len(self._calls) >= CALLS_MAX:
             call.finish(too_many_calls())
-            return future
+            return
+
+        # Append before we check `_ended`. `_run` sets that before it empties the queue, so one of
+        # the two threads is sure to refuse a call that comes as the loop ends.
         self._calls.append(call)
         loop = self._loop
         if loop is None or self._ended.is_set():
@@ -606,7 +628,6 @@ class Engine:
                 loop.call_soon_threadsafe(self._dispatch_calls)
             except RuntimeError:
                 self._refuse_calls()
-        return future
 
     def _submit_inside(self, service: NodeService, call: Call) -> None:
         """Run or refuse a command that a running handler has sent.
@@ -808,25 +829,25 @@ class Engine:
         """Read the digests of what handlers and scripts did in the entries `first` to `last`."""
         future = Future(("outcomes",))
         return self._in_loop_soon(
-            future, lambda at: future.set(at.shard.outcomes.export(first, last))
+            future, lambda service: future.set(service.shard.outcomes.export(first, last))
         )
 
     def begin_backup(self) -> Future:
         """Start a backup for a client to download. The answer is its name."""
         future = Future(("backup",))
-        return self._in_loop_soon(future, lambda at: at.saving.backups.begin(future))
+        return self._in_loop_soon(future, lambda service: service.saving.backups.begin(future))
 
     def read_backup(self, name: str, offset: int) -> Future:
         """Read a piece of a backup; see `Backups.read`."""
         future = Future(("backup",))
 
-        def read(at: NodeService) -> None:
-            why_stuck = at.readiness.why_stuck_for(STUCK_SECONDS_MAX)
-            at.saving.backups.read(future, name, offset, why_stuck)
+        def read(service: NodeService) -> None:
+            why_stuck = service.readiness.why_stuck_for(STUCK_SECONDS_MAX)
+            service.saving.backups.read(future, name, offset, why_stuck)
 
         return self._in_loop_soon(future, read)
 
     def checkpoint(self, filename: str | None = None) -> Future:
         """Write a snapshot, and copy it to `filename` if given. The answer is the path."""
         future = Future(("checkpoint",))
-        return self._in_loop_soon(future, lambda at: at.saving.want(future, filename))
+        return self._in_loop_soon(future, lambda service: service.saving.want(future, filename))

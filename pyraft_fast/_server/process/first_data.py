@@ -8,18 +8,40 @@ that has a log, or finds a cluster, takes its data from there.
 from __future__ import annotations
 
 import os
-from typing import Any
+from collections.abc import Callable
+from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._config.settings import INITIAL_VALUES
+from pyraft_fast._config.settings import INITIAL_VALUES, Settings
 from pyraft_fast._server.process.restore import has_log, legacy_items, write_first
 from pyraft_fast._storage import legacy, names
 from pyraft_fast.errors import CommandError, StartError, StorageError
 
 
-def keep_first_data(node: Any, loaded: str) -> None:
+class StartingNode(Protocol):
+    """The parts of a `RaftNode` that are used here."""
+
+    @property
+    def nid(self) -> str: ...
+    @property
+    def settings(self) -> Settings: ...
+    @property
+    def store(self) -> Store: ...
+    @property
+    def data(self) -> object: ...
+    def log_warn(self, msg: str) -> None: ...
+
+
+class ReplayingNode(StartingNode, Protocol):
+    """A node with its handlers, which a replay of pyraft's log needs."""
+
+    def get_handler_func(self, name: str, worker_offset: int) -> Callable[..., Any] | None: ...
+
+
+def keep_first_data(node: StartingNode, loaded: str) -> None:
     """Write the program's initial data, if any, as the snapshot that founds a new cluster.
 
     Call it before the first start, which clears the store. `loaded` is the path given with `-l`,
@@ -34,7 +56,7 @@ def keep_first_data(node: Any, loaded: str) -> None:
         # `settings.load` is set if a backup is waiting to found the cluster. That takes precedence
         # over `node.data`.
         if settings.load and legacy.is_legacy(loaded):
-            _replay(node, loaded)
+            _replay(cast(ReplayingNode, node), loaded)
         elif settings.load or not node.data or settings.group_number:
             return
         else:
@@ -52,7 +74,7 @@ def keep_first_data(node: Any, loaded: str) -> None:
         store.version = 0
 
 
-def _replay(node: Any, path: str) -> None:
+def _replay(node: ReplayingNode, path: str) -> None:
     """Load a snapshot of pyraft, and run the writes that follow it through today's handlers."""
     node.store.clear()
     node.store.agree(Agreement(level=LEVEL))

@@ -210,12 +210,10 @@ class GroupReplica(Replica):
         return self._service.propose(words)
 
     def write(self, words: Words, target: int) -> Future:
-        call, command = (
-            Call(words, target, Future(words)),
-            self._shard.dispatch_table.find_at(target, words[0]),
-        )
+        command = self._shard.dispatch_table.find_at(target, words[0])
         if command is None or not command.write:
             raise unknown_command(words)
+        call = Call(words, target, Future(words))
         self._service.front.calls.resume(call, command)
         return call.future
 

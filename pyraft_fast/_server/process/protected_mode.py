@@ -60,7 +60,10 @@ def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) ->
     connect from 10.0.0.1 to 10.0.0.1.
     """
     host = host_of(peer)
-    if not (settings.protected and lets_in) or is_loopback(host) or host == host_of(local) != "":
+    if not (settings.protected and lets_in):
+        return None
+    is_same_host = host != "" and host == host_of(local)
+    if is_loopback(host) or is_same_host:
         return None
     return Denied(
         "Redis is running in protected mode because protected mode is enabled and no password is "

@@ -61,27 +61,42 @@ def clean_folder(folder: str, nid: str) -> None:
 
 def doubts(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
-    warnings = _doubts_about_address(settings) + _doubts_about_failovers(settings)
-    if settings.clients_allowed < settings.clients_max != Settings.clients_max:
+    return [
+        *_doubts_about_address(settings),
+        *_doubts_about_failovers(settings),
+        *_limit_warnings(settings),
+        *_empty_start_warnings(settings),
+    ]
+
+
+def _limit_warnings(settings: Settings) -> list[str]:
+    """Warn of limits and restrictions that will not take effect as they are configured."""
+    warnings = []
+    is_default = settings.clients_max == Settings.clients_max
+    if settings.clients_allowed < settings.clients_max and not is_default:
         warnings.append(
             f"the limit of open files lowers maxclients from {settings.clients_max:,} to "
             f"{settings.clients_allowed:,}; raise it with `ulimit -n` or LimitNOFILE"
         )
-    if (
-        settings.acl_file
-        and os.path.isfile(file := settings.acl_file)
-        and not os.stat(file).st_size
-    ):
+    file = settings.acl_file
+    if file and os.path.isfile(file) and not os.stat(file).st_size:
         warnings.append(f"{file} is empty, so it restricts nobody")
     if settings.bulk_bytes_max > BULK_BYTES_MAX:
         warnings.append(f"proto-max-bulk-len stays at {BULK_BYTES_MAX // MIB}mb, its maximum here")
+    return warnings
+
+
+def _empty_start_warnings(settings: Settings) -> list[str]:
+    """Warn if a node without a log was probably meant to have data, or to join a cluster."""
     folder, nid = settings.folder, settings.nid
     try:
         files = os.listdir(folder) if os.path.exists(folder) else []
     except OSError as error:
         raise StartError(f"cannot list {folder}: {error.strerror}") from None
     if names.segments(files, nid):
-        return warnings
+        return []
+
+    warnings = []
     if idle := idle_nids(folder, files):
         _refuse_swapped(settings, idle)
         shown = ", ".join(idle[:NIDS_SHOWN])
@@ -89,7 +104,8 @@ def doubts(settings: Settings) -> list[str]:
             f"node {nid} has no files in {folder} and starts without data; the folder has files of "
             f"{shown}; to use them, give that id with -i"
         )
-    if (restored := {*names.restored_nids(files)} - {*names.nids(files)}) and nid not in restored:
+    restored = {*names.restored_nids(files)} - {*names.nids(files)}
+    if restored and nid not in restored:
         warnings.append(
             f"{folder} was restored for node {min(restored)}, so node {nid} starts without that "
             f"data; unless both share the folder, stop all nodes and restore again with -i {nid}"
@@ -242,12 +258,17 @@ def listen(
         listener.setblocking(False)
     except OSError as error:
         listener.close()
-        if error.errno == errno.EADDRINUSE:
-            hint = f"is in use; stop the program that holds it or choose another port with {flag}"
-        elif error.errno == errno.EADDRNOTAVAIL:
-            hint = f"cannot be bound: {host} is not an address of this host; see --bind"
-        else:
-            hint = f"cannot be bound: {error.strerror}"
-        kind = NodePortInUse if error.errno == errno.EADDRINUSE and flag == "-a" else StartError
-        raise kind(f"port {port} ({purpose}) on {host} {hint}") from None
+        raise _bind_error(error, host, port, purpose, flag) from None
     return listener
+
+
+def _bind_error(error: OSError, host: str, port: int, purpose: str, flag: str) -> StartError:
+    """Explain why a port cannot be bound. `flag` is the one that chooses this port."""
+    if error.errno == errno.EADDRINUSE:
+        hint = f"is in use; stop the program that holds it or choose another port with {flag}"
+    elif error.errno == errno.EADDRNOTAVAIL:
+        hint = f"cannot be bound: {host} is not an address of this host; see --bind"
+    else:
+        hint = f"cannot be bound: {error.strerror}"
+    kind = NodePortInUse if error.errno == errno.EADDRINUSE and flag == "-a" else StartError
+    return kind(f"port {port} ({purpose}) on {host} {hint}")

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Container
-from typing import Any, Final, NamedTuple
+from collections.abc import Container, Mapping
+from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._config.settings import NO_EVICTION, Settings
@@ -47,7 +47,15 @@ def usage_of(pid: int) -> Usage:
         return Usage(0.0, 0)
 
 
-def _facts_of(service: Any) -> dict[str, float]:
+class ReportingService(Protocol):
+    """The part of `tasks.services.Service` that monitoring uses."""
+
+    name: str
+
+    def facts(self) -> Mapping[str, float]: ...
+
+
+def _facts_of(service: ReportingService) -> dict[str, float]:
     """Return the numbers that one of the program's services reports, or {} if that fails.
 
     An error must not escape and stop the node. All nodes have the same data, so it could stop them
