@@ -30,7 +30,7 @@ REFUSAL: Final = f"-{TooManyClients().wire()}\r\n".encode()
 KEEPALIVE_SECONDS: Final = 300  # of silence before TCP probes a client
 PAUSE_SECONDS: Final = 0.2  # after running out of descriptors
 # These errors concern only one queued connection, so we go on to the next. See accept(2).
-PASSING: Final = frozenset(
+CONNECTION_ERRORS: Final = frozenset(
     {
         errno.ECONNABORTED, errno.EPROTO, errno.ENETDOWN, errno.ENOPROTOOPT, errno.EHOSTDOWN,
         errno.EHOSTUNREACH, errno.EOPNOTSUPP, errno.ENETUNREACH,
@@ -69,9 +69,9 @@ class ClientPort:
                 self._is_full = False
                 return
             except OSError as error:
-                if error.errno in PASSING:
+                if error.errno in CONNECTION_ERRORS:
                     continue
-                self._wait(error)
+                self._pause_accepting(error)
                 return
             if sock.fileno() < reserve_from:
                 self._loop.create_task(self._connect(sock))
@@ -101,15 +101,15 @@ class ClientPort:
         if self._is_closed:  # `close` ran while we were waiting
             transport.abort()
 
-    def _wait(self, error: OSError) -> None:
+    def _pause_accepting(self, error: OSError) -> None:
         """Pause after running out of descriptors or memory, or the loop would spin."""
         if not self._is_full:
             self._is_full = True
             logger.warning("cannot accept more clients for now: %s", error.strerror)
         self._loop.remove_reader(self._listener.fileno())
-        self._pause = self._loop.call_later(PAUSE_SECONDS, self._go_on)
+        self._pause = self._loop.call_later(PAUSE_SECONDS, self._resume_accepting)
 
-    def _go_on(self) -> None:
+    def _resume_accepting(self) -> None:
         self._pause = None
         self._loop.add_reader(self._listener.fileno(), self._accept)
 

@@ -45,7 +45,7 @@ cdef class CallQueue:
     cdef bint _is_throttled(self) except -1
     cdef finished(self, Call call)
     cpdef bint is_holding(self) except -1
-    cpdef bint lets_go(self, Call call, value) except -1
+    cpdef bint may_finish(self, Call call, value) except -1
     @cython.locals(added_bytes=cython.longlong)
     cdef bint _try(self, Call call, BoundCommand command) except -1
     cdef _queue(self, Call call, BoundCommand command)

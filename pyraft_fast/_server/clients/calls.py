@@ -90,7 +90,7 @@ class Call(Requester):
             self.calls.reader.run_reads(self)
         if self.value is not NO_ANSWER:
             value, self.value = self.value, NO_ANSWER
-            if self.calls is None or self.calls.lets_go(self, value):
+            if self.calls is None or self.calls.may_finish(self, value):
                 self.finish(value)
 
     def finish(self, value: object) -> None:
@@ -263,7 +263,7 @@ class CallQueue:
                 self.count -= 1
         return is_sent
 
-    def lets_go(self, call: Call, value: object) -> bool:
+    def may_finish(self, call: Call, value: object) -> bool:
         """Return True if a call may finish now, or False if `reader.holder` has taken its answer.
 
         The holder exists in digest mode `all`, and keeps answers until a majority confirms that it

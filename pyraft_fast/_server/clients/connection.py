@@ -67,7 +67,7 @@ from pyraft_fast.protocol.replies import BYPASS, NO_REPLY, bypassed_bytes
 logger = get_logger(__name__)
 
 SMALL_OUTPUT_BYTES = 4096
-SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
+REPLY_ON, REPLY_SKIP, REPLY_OFF = range(3)  # the modes of CLIENT REPLY
 
 
 def _is_plain(value: object) -> bool:
@@ -113,7 +113,7 @@ class Connection(Requester):
         self.parked: ParkedReply | None = None  # set if that command may wait indefinitely
 
         self.proto = 2
-        self.mute = SPEAK
+        self.mute = REPLY_ON
         self.wants_details = False  # about the program's exceptions; see `protocol._failures`
         self.is_packed = False  # it carries only calls to machines; see `packed_calls`
         self.late: Queue[object] = Queue()  # answers that wait for those of earlier commands
@@ -535,8 +535,8 @@ class Connection(Requester):
         if type(value) is dict and len(value) == 1 and self._control(value, source):
             return
         if self.mute:
-            if self.mute == SKIP:
-                self.mute = SPEAK
+            if self.mute == REPLY_SKIP:
+                self.mute = REPLY_ON
             return
         encode_into(self.out, value, self.proto, source)
 
@@ -561,7 +561,7 @@ class Connection(Requester):
             encode_into(self.out, value["quit_after_send"], self.proto, source)
         elif "quit" not in value:
             return False
-        self.mute = MUTE  # commands that were pipelined behind it get no answer
+        self.mute = REPLY_OFF  # commands that were pipelined behind it get no answer
         self.close()
         return True
 
@@ -625,7 +625,7 @@ class Connection(Requester):
         # In an outage, close without a reply: the client's library knows how to reconnect.
         is_lost = isinstance(value, Uncertain) and self._expects_single_server()
         if self.parked is not None and (is_lost or self._is_outage(value)):
-            self.mute = MUTE
+            self.mute = REPLY_OFF
             self.close()
 
         self.blocked = False

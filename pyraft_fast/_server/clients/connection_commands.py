@@ -33,7 +33,13 @@ from pyraft_fast._server.clients import (
     tracking_commands,
     transactions,
 )
-from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection, connections_of
+from pyraft_fast._server.clients.connection import (
+    REPLY_OFF,
+    REPLY_ON,
+    REPLY_SKIP,
+    Connection,
+    connections_of,
+)
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.sharding.interface import COMMANDS as LINKS
@@ -103,7 +109,7 @@ def _greet(connection: Connection, words: Words) -> Map:
     if wanted.user is not None:
         permissions.become(connection, wanted.user)
     connection.proto = wanted.proto or connection.proto
-    subscriptions.limit(connection)
+    subscriptions.update_mode(connection)
     if wanted.name is not None:
         connection.info.name = wanted.name
 
@@ -181,7 +187,7 @@ def reset(connection: Connection, words: Words) -> Status:
     subscriptions.end(connection)
     connection.proto = 2
     connection.info.name = ""
-    connection.mute = SPEAK
+    connection.mute = REPLY_ON
     connection.wants_details = False
     connection.info.is_evictable = True
     transactions.discard(connection)
@@ -452,13 +458,13 @@ def client_reply(connection: Connection, words: Words) -> Status | RawReply:
     """CLIENT REPLY ON|OFF|SKIP: SKIP silences the next command alone."""
     mode = words[2].upper()
     if mode == "ON":
-        connection.mute = SPEAK
+        connection.mute = REPLY_ON
         return OK
     if mode == "OFF":
-        connection.mute = MUTE
+        connection.mute = REPLY_OFF
     elif mode == "SKIP":
-        if connection.mute == SPEAK:
-            connection.mute = SKIP
+        if connection.mute == REPLY_ON:
+            connection.mute = REPLY_SKIP
     else:
         raise CommandError("syntax error")
     return NO_REPLY

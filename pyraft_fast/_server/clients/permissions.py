@@ -287,7 +287,7 @@ class Permissions:
 
     def _close(self, connection: Connection) -> None:
         connection.close()
-        self._front.loop.call_soon(_part, connection)
+        self._front.loop.call_soon(_finish_closing, connection)
 
     def _denied_to_script(self, user: User, denial: Denial) -> None:
         """Log a script's refused command, but only on the node that its client is connected to."""
@@ -299,7 +299,7 @@ class Permissions:
         self.users.denials.record(denial.about, SCRIPT, denial.name, user.name, shown)
 
 
-def _part(connection: Connection) -> None:
+def _finish_closing(connection: Connection) -> None:
     """Close a client after its pending replies, or at once if it is in a waiting command."""
     if connection.parked is not None:
         connection.abort()

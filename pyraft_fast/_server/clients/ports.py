@@ -97,10 +97,10 @@ class Ports:
         if context is None:
             raise broken("a port for TLS has certificates")
         return SecuredStream(
-            self._plain, context, self._buffer, self._handshakes, self._not_secured
+            self._plain, context, self._buffer, self._handshakes, self._handshake_failed
         )
 
-    def _not_secured(self, error: Exception | None) -> None:
+    def _handshake_failed(self, error: Exception | None) -> None:
         """Log a failed handshake, at a limited rate."""
         now = self._loop.time()
         if error is not None and now >= self._silent_until:

@@ -27,7 +27,7 @@ SECRETS: Final = {setting.config for setting in SETTINGS.values() if setting.sec
 _SECRET: Final = re.compile("pass|auth|secret")  # catches misspelled settings, too
 _PLAIN: Final = re.compile(r"[ !#-\[\]-~]*")  # no quote, no backslash, no control character
 _NAMED: Final = {7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 92: "\\\\"}
-_FORMS: Final = [
+_ESCAPED_BYTES: Final = [
     _NAMED.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}") for byte in range(256)
 ]
 
@@ -73,14 +73,14 @@ def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[s
 
 def shortened(words: Words, words_max: int, length_max: int) -> list[str]:
     """Redact a command, and limit the number and length of its words as Redis does."""
-    cut = partial(_beginning, length_max=length_max)
+    cut = partial(_truncated, length_max=length_max)
     left = len(words) - words_max
     if left <= 0:
         return without_secrets(words, cut)
     return [*without_secrets(words[: words_max - 1], cut), f"... ({left + 1} more arguments)"]
 
 
-def _beginning(word: Any, length_max: int) -> str:
+def _truncated(word: Any, length_max: int) -> str:
     """The text of a word, cut short.
 
     The rest of a large argument is never formatted, because that would slow down bulk loads.
@@ -106,4 +106,4 @@ def quoted(text: str) -> str:
         data = text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:  # a Python caller can pass half a character
         data = text.encode("utf-8", "surrogatepass")
-    return '"' + "".join(_FORMS[byte] for byte in data) + '"'
+    return '"' + "".join(_ESCAPED_BYTES[byte] for byte in data) + '"'

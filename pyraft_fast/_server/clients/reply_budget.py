@@ -31,20 +31,22 @@ class ReplyBudget:
         self.due_bytes = 0  # estimated reply size of the writes in flight
         self.unestimated = 0  # single-key writes since the last estimate
 
-    def admits(self, origin: Requester, command: BoundCommand, words: list[str]) -> bool:
+    def admits(self, requester: Requester, command: BoundCommand, words: list[str]) -> bool:
         """Whether a write, and the reads queued before it, can join the open batch."""
-        if origin.queued_count and origin.queued_count > self._proposer.piggybacks_left(origin):
+        if requester.queued_count and requester.queued_count > self._proposer.piggybacks_left(
+            requester
+        ):
             return False
         return (
             command.estimate_reply is None
             or len(words) < command.estimate_least
-            or self._reserve(origin, command, words)
+            or self._reserve(requester, command, words)
         )
 
-    def _reserve(self, origin: Requester, command: BoundCommand, words: list[str]) -> bool:
+    def _reserve(self, requester: Requester, command: BoundCommand, words: list[str]) -> bool:
         """Reserve room for the estimated reply of a write. Returns False if too much is due."""
         times = 1
-        if origin.waiting == 0:
+        if requester.waiting == 0:
             self.due_bytes = 0
 
         # To save time on commands such as `LPOP key`, we estimate one in four, and count it four
@@ -57,13 +59,15 @@ class ReplyBudget:
 
         # With nothing in flight, a write of any size is admitted, or it would wait for ever.
         reply_bytes = times * self._reply_bytes(command, words)
-        if origin.waiting and self.due_bytes + reply_bytes > bounds.due_bytes_max:
+        if requester.waiting and self.due_bytes + reply_bytes > bounds.due_bytes_max:
             return False
         self.due_bytes += reply_bytes
         self.unestimated = 0
         return True
 
-    def admits_all(self, origin: Requester, commands: list[tuple[BoundCommand, list[str]]]) -> bool:
+    def admits_all(
+        self, requester: Requester, commands: list[tuple[BoundCommand, list[str]]]
+    ) -> bool:
         """Reserve room for a transaction's replies. Returns False if it cannot be pipelined."""
         writes = reply_bytes = 0
         for command, words in commands:
@@ -73,9 +77,11 @@ class ReplyBudget:
         if not writes:
             return True
 
-        if origin.queued_count + len(commands) - writes > self._proposer.piggybacks_left(origin):
+        if requester.queued_count + len(commands) - writes > self._proposer.piggybacks_left(
+            requester
+        ):
             return False
-        if origin.waiting:
+        if requester.waiting:
             reply_bytes += self.due_bytes
         if reply_bytes > bounds.due_bytes_max:
             return False

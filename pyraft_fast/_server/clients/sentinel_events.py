@@ -22,7 +22,7 @@ from pyraft_fast._server.link.members import MemberInfo
 SWITCH: Final = "+switch-master"
 
 
-def _place(addr: str) -> str:
+def _host_and_port(addr: str) -> str:
     host, port = split_addr(addr)
     return f"{host} {port}"
 
@@ -54,13 +54,16 @@ class SentinelEvents:
         for member in members:
             if known is not None and member.nid not in known and member.nid != self._nid:
                 self._publish("+slave", self._replica(member))
-                place = f"sentinel {node_id(member.nid)} {_place(member.addr)}"
-                self._publish("+sentinel", f"{place} @ {self._name} {_place(self._leader)}")
+                place = f"sentinel {node_id(member.nid)} {_host_and_port(member.addr)}"
+                self._publish("+sentinel", f"{place} @ {self._name} {_host_and_port(self._leader)}")
 
     def update_status(self, peers: Sequence[dict[str, Any]]) -> None:
         """Announce a new leader, and nodes that went down or came back. Called every second."""
         if not self._is_new and self._announced != self._leader:
-            self._publish(SWITCH, f"{self._name} {_place(self._announced)} {_place(self._leader)}")
+            self._publish(
+                SWITCH,
+                f"{self._name} {_host_and_port(self._announced)} {_host_and_port(self._leader)}",
+            )
             self._announced = self._leader
         self._is_new = False
 
@@ -73,12 +76,12 @@ class SentinelEvents:
 
     def _instance(self, member: MemberInfo) -> str:
         if member.addr == self._leader:
-            return f"master {self._name} {_place(member.addr)}"
+            return f"master {self._name} {_host_and_port(member.addr)}"
         return self._replica(member)
 
     def _replica(self, member: MemberInfo) -> str:
-        shown = f"slave {member.addr} {_place(member.addr)}"
-        return f"{shown} @ {self._name} {_place(self._leader)}"
+        shown = f"slave {member.addr} {_host_and_port(member.addr)}"
+        return f"{shown} @ {self._name} {_host_and_port(self._leader)}"
 
     def _publish(self, channel: str, text: str) -> None:
         self._channels.publish(channel, text)

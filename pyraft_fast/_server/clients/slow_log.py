@@ -66,10 +66,10 @@ class SlowLog:
         self.worst_ms = 0
         return found
 
-    def _record(self, took_ns: int, words: Words, origin: object) -> None:
+    def _record(self, took_ns: int, words: Words, requester: object) -> None:
         now = int(time.time())
         if took_ns >= self._log_ns:
-            client = getattr(origin, "connection", origin)  # of a transaction
+            client = getattr(requester, "connection", requester)  # of a transaction
             info = getattr(client, "info", None)  # only a connection has it
             words = without_secret_arguments(words, self._secrets)
             self.commands.append(

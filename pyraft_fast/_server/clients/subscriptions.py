@@ -150,7 +150,7 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
         _join(connection, each, out, new)
     for channel, text, is_sharded in held:
         (new.publish_sharded if is_sharded else new.publish)(channel, text)
-    limit(connection)
+    update_mode(connection)
     connection.unblock(RawReply(out), None)
 
 
@@ -234,7 +234,7 @@ def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list
             reply[2] -= 1
         reply[1] = name
         encode_into(out, reply, proto)
-    limit(connection)
+    update_mode(connection)
     connection.emit(RawReply(out))
 
     # If there are several slices, the client is blocked from the first to the last.
@@ -266,7 +266,7 @@ def end(connection: Connection) -> None:
     if subscriber is not None:
         for kind in KINDS:
             _leave(subscriber, kind, list(subscriber.names[kind]))
-        limit(connection)
+        update_mode(connection)
 
 
 def end_sharded(host: Host, has_left: Callable[[str], bool]) -> None:
@@ -275,7 +275,7 @@ def end_sharded(host: Host, has_left: Callable[[str], bool]) -> None:
         for name in list(filter(has_left, subscriber.names[SHARDED])):
             _leave(subscriber, SHARDED, [name])
             connection.receive(PubSubMessage("sunsubscribe", name, subscriber.count(SHARDED)))
-        limit(connection)
+        update_mode(connection)
 
 
 def close_all(host: Host, reason: str) -> None:
@@ -312,7 +312,7 @@ class SubscriberMode:
 LISTENING: Final = SubscriberMode()
 
 
-def limit(connection: Connection) -> None:
+def update_mode(connection: Connection) -> None:
     """Restrict or release a connection after its subscriptions or protocol have changed."""
     if connection.proto == 2 and find(connection) is not None:
         connection.transaction = LISTENING

@@ -60,7 +60,7 @@ class TrackedClient:
         self.prefixes: dict[str, None] = {}
         self.caching = False  # CLIENT CACHING applies to the next command
         self.is_broken = False  # the other connection is gone
-        self.reads_together = False  # its last read was part of a transaction
+        self.read_in_transaction = False  # its last read was part of a transaction
         self.dispatch_table: DispatchTable = connection.front.dispatch_table
         # The connection's cache of commands. It stays empty, so that every command calls `find`.
         self.known: Final[dict[str, BoundCommand]] = {}
@@ -73,17 +73,17 @@ class TrackedClient:
     def find(self, name: str, target: int = 0) -> BoundCommand | None:
         """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
         command = self.dispatch_table.find(name, target)
-        is_noted = self.caching if OPTIN in self.modes else not self.caching
-        if command is None or not command.read or not is_noted or BCAST in self.modes:
+        is_tracked = self.caching if OPTIN in self.modes else not self.caching
+        if command is None or not command.read or not is_tracked or BCAST in self.modes:
             return command
-        return self._noting(command)
+        return self._with_tracking(command)
 
     def advance(self, name: str) -> None:
         """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
         if name != "client" and self.connection.transaction is None:
             self.caching = False
 
-    def _noting(self, command: BoundCommand) -> BoundCommand:
+    def _with_tracking(self, command: BoundCommand) -> BoundCommand:
         """Return a copy of a read command that records its keys when it runs."""
         keys_of, function = command.spec.keys.of, command.function
 
@@ -91,9 +91,9 @@ class TrackedClient:
             self.tracking.record(self, keys_of(words))
             return function(node, words)
 
-        noting = command.as_read(run)
-        noting.least, noting.most = command.least, command.most
-        return noting
+        tracked = command.as_read(run)
+        tracked.least, tracked.most = command.least, command.most
+        return tracked
 
     # Invalidation
 
@@ -115,7 +115,7 @@ class TrackedClient:
 
     def _send(self, message: PubSubMessage) -> None:
         connection = self.connection
-        if connection.blocked and self.reads_together:
+        if connection.blocked and self.read_in_transaction:
             DeferredMessage(connection, message).wake(connection.front.proposer.senders_to_flush)
             connection.front.flush_soon()
         else:
@@ -138,7 +138,7 @@ class TrackingTable(Requester):
         self._switched = switched
         # Connection ids by key. Ids of closed connections are skipped.
         self._readers: OrderedDict[Any, dict[int, None]] = OrderedDict()
-        self._by_number: dict[int, TrackedClient] = {}
+        self._by_id: dict[int, TrackedClient] = {}
         self._size = 0
         self._broadcast: dict[str, dict[TrackedClient, None]] = {}  # by prefix
 
@@ -153,7 +153,7 @@ class TrackingTable(Requester):
             client = TrackedClient(self, connection)
             connection.dispatch_table = client
             self.clients[connection] = client
-            self._by_number[connection.id] = client
+            self._by_id[connection.id] = client
             connection.enter(connection.target)
             if len(self.clients) == 1:
                 self._switched()
@@ -165,7 +165,7 @@ class TrackingTable(Requester):
         client = self.clients.pop(connection, None)
         if client is None:
             return
-        del self._by_number[connection.id]
+        del self._by_id[connection.id]
         connection.dispatch_table = connection.front.dispatch_table
         connection.enter(connection.target)
         for prefix in client.prefixes:
@@ -185,7 +185,7 @@ class TrackingTable(Requester):
 
     def record(self, client: TrackedClient, keys: list[Any]) -> None:
         """Record that a client has read these keys."""
-        client.reads_together = client.connection.blocked
+        client.read_in_transaction = client.connection.blocked
         for key in keys:
             readers = self._readers.setdefault(key, {})
             if client.connection.id not in readers:
@@ -233,7 +233,7 @@ class TrackingTable(Requester):
         readers = self._readers.pop(key)
         self._size -= len(readers) * (len(key) + TRACKED_BYTES)
         for number in readers:
-            client = self._by_number.get(number)
+            client = self._by_id.get(number)
             if client is None:
                 continue
             if by_command and self._is_own(client):

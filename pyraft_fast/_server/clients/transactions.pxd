@@ -26,7 +26,7 @@ cdef class Transaction(Requester):
     cdef public bint is_broken
     cdef Py_ssize_t _text_bytes
     cdef public Py_ssize_t nbytes
-    cdef object _instead
+    cdef object _override
     cdef bint _is_read
     cdef bint _is_pipelined
     cdef bint _is_awaited

@@ -83,7 +83,7 @@ class Transaction(Requester):
         self._text_bytes = 0
         self.nbytes = 0  # the memory that `commands` takes
 
-        self._instead: Any = None  # replaces the answers in `out`, as an error or nil does
+        self._override: Any = None  # replaces the answers in `out`, as an error or nil does
         self._is_read = False  # all of it is one read, which returns the whole reply
         self._is_pipelined = False  # the client's later commands do not wait for it
         self._is_awaited = False  # the connection is blocked until EXEC is answered
@@ -295,7 +295,7 @@ class Transaction(Requester):
         return self._reply()
 
     def deliver(self, value: object, source: object) -> None:
-        if self._instead is None:
+        if self._override is None:
             self._keep(value, source)
         if self._is_pipelined and not self.waiting:
             # The client's next answer may follow in this very batch, before `proceed` runs.
@@ -306,11 +306,11 @@ class Transaction(Requester):
         """Add an answer to the reply of EXEC, or keep it as the whole reply."""
         if self._watch is not None:
             if not isinstance(value, list):  # else the answers are in `out`
-                self._instead = value
+                self._override = value
         elif self._is_read:
-            self._instead = value
+            self._override = value
         elif self.slot is not None and isinstance(value, REDIRECTIONS):
-            self._instead = value  # the slot has moved, so none of the commands runs
+            self._override = value  # the slot has moved, so none of the commands runs
         else:
             self.encode(value, source)
 
@@ -335,8 +335,8 @@ class Transaction(Requester):
         A read's TRYAGAIN never replaces an earlier error. That may be a write's UNCERTAIN, and the
         client must not conclude that nothing has happened.
         """
-        if self._instead is None or not isinstance(error, TryAgain):
-            self._instead = error
+        if self._override is None or not isinstance(error, TryAgain):
+            self._override = error
         if self._watch is not None:
             self.connection.watching.forget(self._watch)
         Requester.refuse(self, error)
@@ -350,7 +350,7 @@ class Transaction(Requester):
             self.connection.unblock(self._reply(), None)
 
     def _reply(self) -> object:
-        return encoded_reply(self.out) if self._instead is None else self._instead
+        return encoded_reply(self.out) if self._override is None else self._override
 
 
 def multi(connection: Connection, words: list[str]) -> bool:

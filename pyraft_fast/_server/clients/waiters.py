@@ -54,7 +54,7 @@ Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 # Waiters that only read are under None.
 Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
-AGAIN_SECONDS: Final = 0.1  # before we retry an attempt that was refused
+RETRY_SECONDS: Final = 0.1  # before we retry an attempt that was refused
 NOT_DISMISSED: Final = object()
 
 
@@ -296,7 +296,7 @@ class Waits:
 
         # The element is still there. Wake the queue again, in case this waiter leaves first.
         if isinstance(value, SURELY_NOT) and waiter.keys:
-            self.loop.call_later(AGAIN_SECONDS, self.touched, {waiter.database: waiter.keys})
+            self.loop.call_later(RETRY_SECONDS, self.touched, {waiter.database: waiter.keys})
 
         # If nothing was taken, a postponed dismissal takes effect, or else the wait goes on.
         if isinstance(value, (Wait, *SURELY_NOT)) and waiter.last_answer is not NOT_DISMISSED:
@@ -308,7 +308,7 @@ class Waits:
                 self._try(waiter)
             return
         if isinstance(value, SURELY_NOT) and waiter.keys:
-            self.loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it keeps waiting
+            self.loop.call_later(RETRY_SECONDS, self._try, waiter)  # it keeps waiting
             self.pause(waiter)
             return
 
@@ -381,7 +381,7 @@ class Waits:
         if isinstance(value, Moved) and self.put_back_elsewhere is not None:
             self.put_back_elsewhere(words, target)
         elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
-            self.loop.call_later(AGAIN_SECONDS, self._put_back, words, target)
+            self.loop.call_later(RETRY_SECONDS, self._put_back, words, target)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
         """Queue a waiter under its keys, after its command has found nothing."""

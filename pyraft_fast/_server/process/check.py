@@ -15,7 +15,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.process.protected_mode import exposure
-from pyraft_fast._server.process.startup import doubts
+from pyraft_fast._server.process.startup import config_warnings
 from pyraft_fast.errors import ConfigError, printable
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
@@ -34,7 +34,7 @@ def report(settings: Settings, warnings: list[str], logfile: str | None) -> list
     users.ask_for(settings.password)
     restrict(users, settings, Catalogue(MergedWorker(None, BaseWorker(), RedisWorker()).table))
 
-    warnings = [*warnings, *check_files(settings), *doubts(settings)]
+    warnings = [*warnings, *check_files(settings), *config_warnings(settings)]
     warnings += exposure(settings, users.lets_in)
     lines = [f"warning: {text}" for text in warnings]
     if users.configured:

@@ -384,7 +384,7 @@ class Engine:
         versions = MachineVersions() if machines is None else machines.versions
         finish_adjusting(settings.folder, settings.nid, versions.kinds_of)
         refuse_diverged(settings.folder, settings.nid)
-        for line in check_files(settings) + startup.doubts(settings):
+        for line in check_files(settings) + startup.config_warnings(settings):
             self._host.log_warn(line)
 
         # The generator adds each socket as it opens, so that none leaks if a later one fails.
@@ -484,7 +484,7 @@ class Engine:
             return
 
         # The last snapshot may take longer than `timeout`, and is waited for all the same.
-        while not wait_for_event(self._ended, timeout) and service.writes_last:
+        while not wait_for_event(self._ended, timeout) and service.writes_last_snapshot:
             pass
 
         with self._lock:

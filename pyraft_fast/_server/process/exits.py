@@ -36,19 +36,19 @@ class Exit:
         """Record a failure, and make `status` the exit status of the process."""
         self.status, self.reason = status, reason
         _unseen[self] = None
-        _notify()
+        _update_exit_status()
 
     def see(self) -> None:
         """Note that the program knows of the failure, and so chooses its own exit status."""
         if self in _unseen:
             del _unseen[self]
-            _notify()
+            _update_exit_status()
 
 
 _unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest first
 
 
-def _notify() -> None:
+def _update_exit_status() -> None:
     """Set the status for the process's eventual exit: that of the oldest unread failure, or 0."""
     exit_with(next((failure.status for failure in list(_unseen)), 0))
 

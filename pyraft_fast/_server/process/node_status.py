@@ -60,7 +60,7 @@ def _role(service: NodeService) -> RoleStatus:
     return role
 
 
-def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
+def _displayed_role(role: str, nid: str, members: list[MemberInfo]) -> str:
     """Return the role to display: a learner that is never promoted is an observer."""
     if role == "learner" and any(m.nid == nid and m.role == "observer" for m in members):
         return "observer"
@@ -170,7 +170,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         or (service.readiness.is_replaying and not service.availability.is_current),
         **_snapshots(service),
         log_commands=shard.applier.commands,
-        role=_part_of(role.role, settings.nid, members),
+        role=_displayed_role(role.role, settings.nid, members),
         commit_index=max(shard.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         serving=role.serving,

@@ -101,7 +101,7 @@ class NodeService:
         self.link = shard.link
         self.availability = shard.availability
         self.saving = shard.saving
-        self._arm = shard.housekeeping.sweep_soon
+        self._sweep_soon = shard.housekeeping.sweep_soon
 
         # A load balancer may take a client's id to another node, where it must mean nobody. So each
         # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
@@ -147,7 +147,7 @@ class NodeService:
         store.channels.broadcaster = Fanout(front, shard.applier)
         tracking = TrackingTable(front, shard.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
-        self.switching = SentinelEvents(store.channels, host.nid, settings.sentinel_name)
+        self.sentinel_events = SentinelEvents(store.channels, host.nid, settings.sentinel_name)
 
         self._is_removed = False
         self._outage = Outage(host, settings, send_away=self._send_away)
@@ -155,7 +155,7 @@ class NodeService:
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
         self.all_stop = False  # the whole cluster is stopping
-        self.writes_last = False  # the stop waits for it, however long it takes
+        self.writes_last_snapshot = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
         self.worker_port: WorkerPort | None = None
         self._stop: ShutdownSequence | None = None
@@ -263,7 +263,7 @@ class NodeService:
     def role_changed(self) -> None:
         if (self.shard.role.role == REMOVED) != self._is_removed:
             self._removal_changed()
-        self.switching.role_changed(self.shard.role)
+        self.sentinel_events.role_changed(self.shard.role)
         self.timers.lead(self.shard.role.role == "leader" and self.shard.role.serving)
         self.readiness.changed()
         self._check_outage()
@@ -365,7 +365,7 @@ class NodeService:
             return False
 
         self.front.stats.count_commands(1)
-        self._arm.from_any_thread()  # so that the write can time out
+        self._sweep_soon.from_any_thread()  # so that the write can time out
         return True
 
     def propose(self, words: Words) -> Future:
@@ -407,9 +407,9 @@ class NodeService:
         self.status = status
         self.readiness.second_passed(status)
         self.shard.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
-        self.switching.update_members(self.shard.applier.members.members)
+        self.sentinel_events.update_members(self.shard.applier.members.members)
         self.shard.events.peers_reported(status.get("peers", []))
-        self.switching.update_status(status.get("peers", []))
+        self.sentinel_events.update_status(status.get("peers", []))
 
     def stop(self, seconds: float) -> None:
         """Shut down within about `seconds`, then set `stopped`. See `shutdown`."""

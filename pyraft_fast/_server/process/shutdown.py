@@ -61,7 +61,7 @@ class ShutdownHost(Protocol):
     waits: Waits
     grouping: GroupReplica
     all_stop: bool
-    writes_last: bool
+    writes_last_snapshot: bool
     stopped: Future
 
 
@@ -173,8 +173,10 @@ class ShutdownSequence:
     def _write_last(self) -> None:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
         service = self._service
-        service.writes_last = needs_last_snapshot(self._shard) and self._link.process is not None
-        if not service.writes_last:
+        service.writes_last_snapshot = (
+            needs_last_snapshot(self._shard) and self._link.process is not None
+        )
+        if not service.writes_last_snapshot:
             self._end()
         elif self._saving.writer.busy:
             service.loop.call_later(POLL_SECONDS, self._write_last)
@@ -188,7 +190,7 @@ class ShutdownSequence:
     def _end(self) -> None:
         """Ask consensus to exit. `over` follows when it has, or after a time limit."""
         service = self._service
-        service.writes_last = False
+        service.writes_last_snapshot = False
         if self._link.process is not None:
             self._link.process.shutdown()
             service.loop.call_later(END_SECONDS_MAX, self.over)
@@ -199,11 +201,11 @@ class ShutdownSequence:
             return
         self._is_over = True
         try:
-            self._let_go()
+            self._stop_parts()
         finally:  # or an unexpected exception would leave the node stopping for ever
             self._close()
 
-    def _let_go(self) -> None:
+    def _stop_parts(self) -> None:
         service = self._service
         service.grouping.stop()
         self._shard.drop_consensus()

@@ -59,10 +59,10 @@ def clean_folder(folder: str, nid: str) -> None:
         raise StartError(f"cannot list {folder}: {error.strerror}") from None
 
 
-def doubts(settings: Settings) -> list[str]:
+def config_warnings(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
     return [
-        *_doubts_about_address(settings),
+        *_address_warnings(settings),
         *_doubts_about_failovers(settings),
         *_limit_warnings(settings),
         *_empty_start_warnings(settings),
@@ -147,7 +147,7 @@ def _doubts_about_failovers(settings: Settings) -> list[str]:
     ]
 
 
-def _doubts_about_address(settings: Settings) -> list[str]:
+def _address_warnings(settings: Settings) -> list[str]:
     """Return warnings if other nodes cannot reach the advertised address."""
     host = host_of(settings.addr)
     if host in ANYWHERE or (is_loopback(host) and _lists_other_machines(settings)):
@@ -183,12 +183,12 @@ def _lists_other_machines(settings: Settings) -> bool:
 def resolve_host(host: str) -> str:
     """The IP that `listen` would bind for `host`, or "" if it does not resolve."""
     try:
-        return str(_place(host, 0)[-1][0])
+        return str(_address_info(host, 0)[-1][0])
     except OSError:
         return ""
 
 
-def _place(host: str, port: int) -> tuple[Any, ...]:
+def _address_info(host: str, port: int) -> tuple[Any, ...]:
     """Family, type, protocol, name and address for a listening socket. Raises OSError."""
     found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     # Prefer IPv4: `localhost` may resolve to both, and redis-cli connects to 127.0.0.1.
@@ -212,7 +212,7 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
     taken: set[str] = set()
     for host in hosts:
         address = resolve_host(host) or host
-        if address in taken or (OPTIONAL + host in binds and host != main and not _is_here(host)):
+        if address in taken or (OPTIONAL + host in binds and host != main and not _can_bind(host)):
             continue
         taken.add(address)
         if host != main:
@@ -221,10 +221,10 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
             yield listen(host, settings.tls_port, CLIENT_BACKLOG, "for TLS", "--tls-port", is_alone)
 
 
-def _is_here(host: str) -> bool:
+def _can_bind(host: str) -> bool:
     """Whether this host has the address."""
     try:
-        family, kind, protocol, _, where = _place(host, 0)
+        family, kind, protocol, _, where = _address_info(host, 0)
         with socket.socket(family, kind, protocol) as probe:
             probe.bind(where)
     except OSError:
@@ -245,7 +245,7 @@ def listen(
     With `has_both_families`, the host `::` takes IPv4 clients too.
     """
     try:
-        family, kind, protocol, _, where = _place(host, port)
+        family, kind, protocol, _, where = _address_info(host, port)
         listener = socket.socket(family, kind, protocol)
     except OSError as error:
         raise StartError(f"cannot listen on {host}:{port}: {error.strerror}") from None

@@ -107,8 +107,10 @@ def test_without_descriptors_nobody_comes_in_for_a_while(
 ) -> None:
     monkeypatch.setattr(acceptor, "PAUSE_SECONDS", 0.01)
     waits: list[Any] = []
-    wait = ClientPort._wait
-    monkeypatch.setattr(ClientPort, "_wait", lambda *what: waits.append(what) or wait(*what))
+    wait = ClientPort._pause_accepting
+    monkeypatch.setattr(
+        ClientPort, "_pause_accepting", lambda *what: waits.append(what) or wait(*what)
+    )
     inside, client = port.connect(), socket.socket()
     world.peers.append(client)
     assert port.serves(inside)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._server.process.startup import clean_folder, doubts, listen
+from pyraft_fast._server.process.startup import clean_folder, config_warnings, listen
 from pyraft_fast.errors import StartError
 
 
@@ -59,6 +59,6 @@ def test_an_address_that_others_cannot_reach_is_doubted(
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     settings = Settings("1", f"{host}:5010", {"2": f"{listed}:5020"}, folder=str(tmp_path))
-    lines = doubts(settings)
+    lines = config_warnings(settings)
     assert len(lines) == bool(said)
     assert said in "".join(lines)
