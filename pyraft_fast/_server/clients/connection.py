@@ -188,8 +188,16 @@ class Connection(Requester):
     # Limits
 
     def is_group_link(self) -> bool:
-        """Whether the client is a node of another group."""
-        return self.last_command == "raft.link"
+        """Whether the client is a node of another group, which exempts it from memory limits.
+
+        Anybody may send RAFT.LINK, even before AUTH. So the client must also have proven the
+        cluster's secret, or have the unrestricted rights that links need where there is none.
+        """
+        if self.last_command != "raft.link" or not self.front.dispatch_table.router.commands:
+            return False
+        caller = self.caller
+        has_proven_secret = caller.proof is not None and caller.proof.holds
+        return bool(has_proven_secret or (caller.is_authenticated and not caller.is_restricted))
 
     def is_subscribed(self) -> bool:
         """Whether the client listens to any channel or pattern."""

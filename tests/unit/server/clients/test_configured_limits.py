@@ -132,3 +132,12 @@ def test_tls_offers_only_the_versions_and_ciphers_that_are_named(tmp_path: Path)
     assert all("CHACHA20" in one["name"] for one in ciphers if one["protocol"] != "TLSv1.3")
     with pytest.raises(ConfigError, match="names no cipher"):
         context(tls_ciphers="nonsense")
+
+
+def test_a_refused_raft_link_does_not_lift_the_output_limit(tmp_path: Path) -> None:
+    with configured(tmp_path, "") as (node, admin), node.client() as slow:
+        admin.ask("SETRANGE big 30000000 x")
+        assert admin.ask("CONFIG SET client-output-buffer-limit 'normal 2mb 0 0'") == "OK"
+        assert slow.ask("RAFT.LINK HELLO x").startswith("-TRYAGAIN")
+        slow.send("GET big")
+        eventually(lambda: len(service(node).front.clients) == 1)
