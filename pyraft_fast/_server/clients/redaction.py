@@ -1,4 +1,9 @@
-"""Formats commands for SLOWLOG and MONITOR: passwords are redacted and long words cut."""
+"""Formats commands for SLOWLOG and MONITOR: passwords are redacted and long words cut.
+
+Operators see other clients' commands there, and must not learn secrets from them. Callers apply
+`without_secret_arguments` for the commands of machines, and then `shortened`, which also hides the
+passwords in built-in commands.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +27,11 @@ SECRETS: Final = {setting.config for setting in SETTINGS.values() if setting.sec
 _SECRET: Final = re.compile("pass|auth|secret")  # catches misspelled settings, too
 _PLAIN: Final = re.compile(r"[ !#-\[\]-~]*")  # no quote, no backslash, no control character
 _NAMED: Final = {7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 92: "\\\\"}
-_FORMS: Final = [
+_ESCAPED_BYTES: Final = [
     _NAMED.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}") for byte in range(256)
 ]
 
-# See `Executor.secrets`.
+# By the name of a machine's command: whether the argument at a position, from 1, is secret.
 SecretParameters: TypeAlias = Mapping[str, Callable[[int], bool]]
 
 
@@ -50,6 +55,7 @@ def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[s
     if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):  # it may hold users
         words = [*words[:-1], REDACTED]
     texts = [text_of(word) for word in words]
+
     name = texts[0].lower() if texts else ""
     if name == "auth":
         return [texts[0], *[REDACTED] * (len(texts) - 1)]
@@ -67,17 +73,17 @@ def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[s
 
 def shortened(words: Words, words_max: int, length_max: int) -> list[str]:
     """Redact a command, and limit the number and length of its words as Redis does."""
-    cut = partial(_beginning, length_max=length_max)
+    cut = partial(_truncated, length_max=length_max)
     left = len(words) - words_max
     if left <= 0:
         return without_secrets(words, cut)
     return [*without_secrets(words[: words_max - 1], cut), f"... ({left + 1} more arguments)"]
 
 
-def _beginning(word: Any, length_max: int) -> str:
+def _truncated(word: Any, length_max: int) -> str:
     """The text of a word, cut short.
 
-    The rest of a large argument is never formatted, which took a quarter of an import's time.
+    The rest of a large argument is never formatted, because that would slow down bulk loads.
     """
     if isinstance(word, bytes) and len(word) > length_max:
         return f"{word[:length_max]!r}... ({len(word) - length_max} more bytes)"
@@ -100,4 +106,4 @@ def quoted(text: str) -> str:
         data = text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:  # a Python caller can pass half a character
         data = text.encode("utf-8", "surrogatepass")
-    return '"' + "".join(_FORMS[byte] for byte in data) + '"'
+    return '"' + "".join(_ESCAPED_BYTES[byte] for byte in data) + '"'

@@ -1,4 +1,7 @@
-"""Publishes Sentinel's events about the leader and the members to this node's subscribers.
+"""Publishes Redis Sentinel's events, such as `+switch-master`, to this node's subscribers.
+
+Clients that are configured for Sentinel follow a failover by these events. Each node acts as a
+sentinel, and presents the leader as the master and the other members as its replicas.
 
 A new leader is announced after one second. Until then, clients that lost the old leader are still
 searching, and ioredis gives up for good if the message arrives meanwhile. The delay does no harm,
@@ -19,7 +22,7 @@ from pyraft_fast._server.link.members import MemberInfo
 SWITCH: Final = "+switch-master"
 
 
-def _place(addr: str) -> str:
+def _host_and_port(addr: str) -> str:
     host, port = split_addr(addr)
     return f"{host} {port}"
 
@@ -38,7 +41,7 @@ class SentinelEvents:
         self._down: set[str] = set()
 
     def role_changed(self, role: RoleStatus) -> None:
-        """Record the leader. This node counts only once clients see it lead (`roles.shown`)."""
+        """Record the leader's address. Our own counts only once our role says "leader" too."""
         is_known = role.leader_nid and role.leader_addr
         if is_known and (role.leader_nid != self._nid or role.role == "leader"):
             self._is_new |= role.leader_addr != self._leader
@@ -51,15 +54,19 @@ class SentinelEvents:
         for member in members:
             if known is not None and member.nid not in known and member.nid != self._nid:
                 self._publish("+slave", self._replica(member))
-                place = f"sentinel {node_id(member.nid)} {_place(member.addr)}"
-                self._publish("+sentinel", f"{place} @ {self._name} {_place(self._leader)}")
+                place = f"sentinel {node_id(member.nid)} {_host_and_port(member.addr)}"
+                self._publish("+sentinel", f"{place} @ {self._name} {_host_and_port(self._leader)}")
 
     def update_status(self, peers: Sequence[dict[str, Any]]) -> None:
         """Announce a new leader, and nodes that went down or came back. Called every second."""
         if not self._is_new and self._announced != self._leader:
-            self._publish(SWITCH, f"{self._name} {_place(self._announced)} {_place(self._leader)}")
+            self._publish(
+                SWITCH,
+                f"{self._name} {_host_and_port(self._announced)} {_host_and_port(self._leader)}",
+            )
             self._announced = self._leader
         self._is_new = False
+
         down = {str(peer["nid"]) for peer in peers if is_down({}, peer)}
         for nid in sorted(down ^ self._down):
             member = (self._members or {}).get(nid)
@@ -69,12 +76,12 @@ class SentinelEvents:
 
     def _instance(self, member: MemberInfo) -> str:
         if member.addr == self._leader:
-            return f"master {self._name} {_place(member.addr)}"
+            return f"master {self._name} {_host_and_port(member.addr)}"
         return self._replica(member)
 
     def _replica(self, member: MemberInfo) -> str:
-        shown = f"slave {member.addr} {_place(member.addr)}"
-        return f"{shown} @ {self._name} {_place(self._leader)}"
+        shown = f"slave {member.addr} {_host_and_port(member.addr)}"
+        return f"{shown} @ {self._name} {_host_and_port(self._leader)}"
 
     def _publish(self, channel: str, text: str) -> None:
         self._channels.publish(channel, text)

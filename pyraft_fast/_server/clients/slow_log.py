@@ -1,4 +1,10 @@
-"""Records slow commands for SLOWLOG, and the slowest of each second for LATENCY."""
+"""Records slow commands for SLOWLOG, and the slowest of each second for LATENCY.
+
+While a handler runs, all clients of its node wait, so operators need to find the slow ones. The
+`Stopwatch` times the handlers, and reports those above the lower of two thresholds:
+`slowlog-log-slower-than` and `latency-monitor-threshold`. `monitor` has the commands that show
+them.
+"""
 
 from __future__ import annotations
 
@@ -60,10 +66,10 @@ class SlowLog:
         self.worst_ms = 0
         return found
 
-    def _record(self, took_ns: int, words: Words, origin: object) -> None:
+    def _record(self, took_ns: int, words: Words, requester: object) -> None:
         now = int(time.time())
         if took_ns >= self._log_ns:
-            client = getattr(origin, "connection", origin)  # of a transaction
+            client = getattr(requester, "connection", requester)  # of a transaction
             info = getattr(client, "info", None)  # only a connection has it
             words = without_secret_arguments(words, self._secrets)
             self.commands.append(
@@ -77,6 +83,7 @@ class SlowLog:
                 )
             )
             self._count += 1
+
         if took_ns >= self._event_ns:
             took_ms = took_ns // NS_PER_MS
             self.worst_ms = max(self.worst_ms, took_ms)

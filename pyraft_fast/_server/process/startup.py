@@ -1,4 +1,9 @@
-"""Prepares a node's folder and ports, and warns about likely configuration mistakes."""
+"""Prepares a node's folder and ports, and warns about likely configuration mistakes.
+
+This runs in the thread that starts the node, so a StartError reaches the caller. The warnings are
+for mistakes that would otherwise show only later: a mistyped id starts an empty node, and a
+loopback address leaves a node that no other host can reach.
+"""
 
 from __future__ import annotations
 
@@ -54,29 +59,44 @@ def clean_folder(folder: str, nid: str) -> None:
         raise StartError(f"cannot list {folder}: {error.strerror}") from None
 
 
-def doubts(settings: Settings) -> list[str]:
+def config_warnings(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
-    warnings = _doubts_about_address(settings) + _doubts_about_failovers(settings)
-    if settings.clients_allowed < settings.clients_max != Settings.clients_max:
+    return [
+        *_address_warnings(settings),
+        *_doubts_about_failovers(settings),
+        *_limit_warnings(settings),
+        *_empty_start_warnings(settings),
+    ]
+
+
+def _limit_warnings(settings: Settings) -> list[str]:
+    """Warn of limits and restrictions that will not take effect as they are configured."""
+    warnings = []
+    is_default = settings.clients_max == Settings.clients_max
+    if settings.clients_allowed < settings.clients_max and not is_default:
         warnings.append(
             f"the limit of open files lowers maxclients from {settings.clients_max:,} to "
             f"{settings.clients_allowed:,}; raise it with `ulimit -n` or LimitNOFILE"
         )
-    if (
-        settings.acl_file
-        and os.path.isfile(file := settings.acl_file)
-        and not os.stat(file).st_size
-    ):
+    file = settings.acl_file
+    if file and os.path.isfile(file) and not os.stat(file).st_size:
         warnings.append(f"{file} is empty, so it restricts nobody")
     if settings.bulk_bytes_max > BULK_BYTES_MAX:
         warnings.append(f"proto-max-bulk-len stays at {BULK_BYTES_MAX // MIB}mb, its maximum here")
+    return warnings
+
+
+def _empty_start_warnings(settings: Settings) -> list[str]:
+    """Warn if a node without a log was probably meant to have data, or to join a cluster."""
     folder, nid = settings.folder, settings.nid
     try:
         files = os.listdir(folder) if os.path.exists(folder) else []
     except OSError as error:
         raise StartError(f"cannot list {folder}: {error.strerror}") from None
     if names.segments(files, nid):
-        return warnings
+        return []
+
+    warnings = []
     if idle := idle_nids(folder, files):
         _refuse_swapped(settings, idle)
         shown = ", ".join(idle[:NIDS_SHOWN])
@@ -84,7 +104,8 @@ def doubts(settings: Settings) -> list[str]:
             f"node {nid} has no files in {folder} and starts without data; the folder has files of "
             f"{shown}; to use them, give that id with -i"
         )
-    if (restored := {*names.restored_nids(files)} - {*names.nids(files)}) and nid not in restored:
+    restored = {*names.restored_nids(files)} - {*names.nids(files)}
+    if restored and nid not in restored:
         warnings.append(
             f"{folder} was restored for node {min(restored)}, so node {nid} starts without that "
             f"data; unless both share the folder, stop all nodes and restore again with -i {nid}"
@@ -111,7 +132,11 @@ def _refuse_swapped(settings: Settings, idle: list[str]) -> None:
 
 
 def _doubts_about_failovers(settings: Settings) -> list[str]:
-    """Commands do not wait longer unasked, since Redis clients resend a write that takes long."""
+    """Warn if commands would time out before an election can replace a dead leader.
+
+    We do not extend their wait ourselves. Redis clients resend a write that outlasts their own
+    timeout, so the operator has to raise both.
+    """
     failover_seconds = 2 * settings.election_ms[1] / 1000  # the first vote may be split
     needed_seconds = math.ceil(failover_seconds - LEADERLESS_SECONDS_MAX)
     if settings.failover_wait_seconds >= needed_seconds:
@@ -122,7 +147,7 @@ def _doubts_about_failovers(settings: Settings) -> list[str]:
     ]
 
 
-def _doubts_about_address(settings: Settings) -> list[str]:
+def _address_warnings(settings: Settings) -> list[str]:
     """Return warnings if other nodes cannot reach the advertised address."""
     host = host_of(settings.addr)
     if host in ANYWHERE or (is_loopback(host) and _lists_other_machines(settings)):
@@ -158,12 +183,12 @@ def _lists_other_machines(settings: Settings) -> bool:
 def resolve_host(host: str) -> str:
     """The IP that `listen` would bind for `host`, or "" if it does not resolve."""
     try:
-        return str(_place(host, 0)[-1][0])
+        return str(_address_info(host, 0)[-1][0])
     except OSError:
         return ""
 
 
-def _place(host: str, port: int) -> tuple[Any, ...]:
+def _address_info(host: str, port: int) -> tuple[Any, ...]:
     """Family, type, protocol, name and address for a listening socket. Raises OSError."""
     found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     # Prefer IPv4: `localhost` may resolve to both, and redis-cli connects to 127.0.0.1.
@@ -180,12 +205,15 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
     yield listen(main, port, CLIENT_BACKLOG, "for clients", has_both_families=is_alone)
     peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
     yield listen(main, peer_port, PEER_BACKLOG, "for other nodes")
+
+    # Skip a second name of one address, as in `localhost 127.0.0.1`, and optional addresses that
+    # this host does not have.
     hosts = [main, *(address.removeprefix(OPTIONAL) for address in binds)]
     taken: set[str] = set()
     for host in hosts:
         address = resolve_host(host) or host
-        if address in taken or (OPTIONAL + host in binds and host != main and not _is_here(host)):
-            continue  # as with `localhost 127.0.0.1`
+        if address in taken or (OPTIONAL + host in binds and host != main and not _can_bind(host)):
+            continue
         taken.add(address)
         if host != main:
             yield listen(host, port, CLIENT_BACKLOG, "for clients", has_both_families=False)
@@ -193,10 +221,10 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
             yield listen(host, settings.tls_port, CLIENT_BACKLOG, "for TLS", "--tls-port", is_alone)
 
 
-def _is_here(host: str) -> bool:
+def _can_bind(host: str) -> bool:
     """Whether this host has the address."""
     try:
-        family, kind, protocol, _, where = _place(host, 0)
+        family, kind, protocol, _, where = _address_info(host, 0)
         with socket.socket(family, kind, protocol) as probe:
             probe.bind(where)
     except OSError:
@@ -217,7 +245,7 @@ def listen(
     With `has_both_families`, the host `::` takes IPv4 clients too.
     """
     try:
-        family, kind, protocol, _, where = _place(host, port)
+        family, kind, protocol, _, where = _address_info(host, port)
         listener = socket.socket(family, kind, protocol)
     except OSError as error:
         raise StartError(f"cannot listen on {host}:{port}: {error.strerror}") from None
@@ -230,12 +258,17 @@ def listen(
         listener.setblocking(False)
     except OSError as error:
         listener.close()
-        if error.errno == errno.EADDRINUSE:
-            hint = f"is in use; stop the program that holds it or choose another port with {flag}"
-        elif error.errno == errno.EADDRNOTAVAIL:
-            hint = f"cannot be bound: {host} is not an address of this host; see --bind"
-        else:
-            hint = f"cannot be bound: {error.strerror}"
-        kind = NodePortInUse if error.errno == errno.EADDRINUSE and flag == "-a" else StartError
-        raise kind(f"port {port} ({purpose}) on {host} {hint}") from None
+        raise _bind_error(error, host, port, purpose, flag) from None
     return listener
+
+
+def _bind_error(error: OSError, host: str, port: int, purpose: str, flag: str) -> StartError:
+    """Explain why a port cannot be bound. `flag` is the one that chooses this port."""
+    if error.errno == errno.EADDRINUSE:
+        hint = f"is in use; stop the program that holds it or choose another port with {flag}"
+    elif error.errno == errno.EADDRNOTAVAIL:
+        hint = f"cannot be bound: {host} is not an address of this host; see --bind"
+    else:
+        hint = f"cannot be bound: {error.strerror}"
+    kind = NodePortInUse if error.errno == errno.EADDRINUSE and flag == "-a" else StartError
+    return kind(f"port {port} ({purpose}) on {host} {hint}")
