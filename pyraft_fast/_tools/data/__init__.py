@@ -1,1 +1,52 @@
-"""The commands that move data into and out of clusters: `backup`, `restore` and `import`."""
+"""The commands that move data: `backup`, `restore`, `log`, `import` and `rebalance`.
+
+Replication protects against a lost node, but not against a lost cluster or a mistaken FLUSHALL.
+These commands let an operator keep copies, go back to an earlier moment, and bring in data from
+Redis. Each runs in a process of its own, and reads files or acts as an ordinary client. The work is
+synchronous; only `survey`, `outages` and `archive_metrics` start threads.
+
+Two rules hold throughout. A backup or an archive's file gets its name only when it is complete. And
+if data are left out, the operator is told.
+
+Terms
+-----
+- A *backup* is one snapshot file. An *archive* is a folder with backups and the committed log
+  between them. A `History` (`_tools.replay.history`) reads an archive or a node's own folder.
+- A *handler* is a user's command that runs on every node. The log holds the command and not its
+  effect, so nodes also record a digest of the effect, the entry's *outcome*.
+- A *machine* is a user's class with replicated fields. The leader runs its writes, and logs their
+  *results*. The replicated *catalog* describes each machine's class.
+- An *agreement* is a log entry that sets the version of the built-in commands (the *level*), the
+  handlers' versions, and the difference between the log's clock and the wall clock.
+- A *repair* is a log entry at which nodes whose data differ take another node's snapshot.
+- A *group* is one of several Raft clusters that share the keys by hash slot.
+- A command's *words* are its name and arguments. A key's *deadline* is the time at which it
+  expires.
+
+The modules
+-----------
+    backup              the command, with --check and --follow
+      survey            makes sure that the listed nodes are one cluster
+      download          writes a backup file, and describes it
+      archiver          --follow: polls a node, and adds to an archive
+      archive           an archive's files, and which of them are obsolete
+      inspector         notices lost or damaged files while the archiver runs
+      archive_metrics   --http
+
+    restore             the command, which prepares an empty node's folder
+      rewind            plans and replays the way to an earlier moment
+      timeline          gives a history's entries their wall-clock times
+    log                 the command, which helps to find that moment
+      arguments         shows calls to machines without their secrets
+
+    importer            the `import` command
+      rounds            copies a running server, which `source` and `deadlines` read
+      files             copies a file; `aof`, `aof_rewrite` and `scratch` turn an AOF into keys
+      target            writes the keys to the cluster, large ones in `pieces`
+
+    rebalance           the command, which moves slots between groups
+
+    connection_flags    the flags for logging in, shared with other tools
+    query               asks one particular node
+    outages             names the group that a command is waiting for
+"""

@@ -48,6 +48,7 @@ def find_parts(name: str) -> AofFiles:
     part = PART.fullmatch(path.name)
     if part is None or not path.exists():
         return AofFiles([path], False)
+
     manifest = _plain_or_gzipped(path.with_name(f"{part[1]}.manifest"))
     if not manifest.exists():
         return AofFiles(_siblings(path, part[1]), True)
@@ -58,6 +59,7 @@ def find_parts(name: str) -> AofFiles:
 
 
 def _choose(folder: Path) -> Path:
+    """Return the file to import from a folder. Raises StorageError if there is no clear choice."""
     for pattern in PATTERNS:
         found = sorted(folder.glob(pattern)) or sorted(folder.glob(f"{pattern}.gz"))
         if len(found) > 1:
@@ -73,6 +75,7 @@ def _plain_or_gzipped(path: Path) -> Path:
 
 
 def _read_manifest(manifest: Path) -> list[Path]:
+    """Return the base and then the increments. Files of type "h" are left over from a rewrite."""
     with unpacked(str(manifest)) as readable:
         lines = trim(read_text(readable)).splitlines()
     listed: dict[str, list[Path]] = {"b": [], "i": [], "h": []}  # base, increments, history
@@ -85,6 +88,7 @@ def _read_manifest(manifest: Path) -> list[Path]:
             listed[fields["type"]].append(_plain_or_gzipped(manifest.with_name(fields["file"])))
         except (KeyError, ValueError):
             raise DamagedFile(f"{manifest}, line {number}: not an AOF manifest entry") from None
+
     paths = listed["b"] + listed["i"]
     if not paths or len(listed["b"]) > 1 or len(set(paths)) < len(paths):
         raise DamagedFile(f"{manifest} must list one base file and each increment once")
@@ -95,11 +99,15 @@ def _read_manifest(manifest: Path) -> list[Path]:
 
 
 def _siblings(path: Path, prefix: str) -> list[Path]:
-    """Without a manifest, go by the sequence numbers in the file names."""
+    """List the parts of an AOF that has no manifest, by the sequence numbers in their names.
+
+    Raises StorageError unless there is exactly one base, and the increments have no gap.
+    """
     found: dict[str, dict[int, Path]] = {"base": {}, "incr": {}}
     for other in sorted(path.parent.iterdir()):
         if (part := PART.fullmatch(other.name)) and part[1] == prefix:
             found[part[3]].setdefault(int(part[2]), other)
+
     numbers = sorted(found["incr"])
     if len(found["base"]) != 1 or (numbers and numbers[-1] - numbers[0] >= len(numbers)):
         raise StorageError(
@@ -148,6 +156,10 @@ def read_commands(file: BinaryIO, name: str) -> Iterator[list[str]]:
 
 
 def _count(line: bytes, prefix: bytes) -> int:
+    """Return the number in a RESP line such as `*3` or `$5`.
+
+    Raises EOFError if the line is only the beginning of one, and ValueError if it is anything else.
+    """
     if line.startswith(prefix) and line.endswith(b"\r\n") and line[1:-2].isdigit():
         return int(line[1:-2])
     raise EOFError if re.fullmatch(rb"([*$]\d*\r?)?", line) else ValueError

@@ -1,5 +1,8 @@
 """Rewrites the commands in an AOF that a node would not accept from a client.
 
+Recent versions of Redis and Valkey log options and internal commands that our handlers lack. Most
+have a simple equivalent, which `scratch` runs in their place: `SET k v IFEQ old` becomes `SET k v`.
+
 A conditional write is logged only if it took effect, so conditions can simply be dropped. Commands
 without an equivalent are left as they are, and fail when they are replayed.
 """
@@ -43,6 +46,7 @@ def _set(words: list[str]) -> Commands:
 
 
 def _msetex(words: list[str]) -> Commands:
+    """Turn `MSETEX count key value ... options` into one SET for each key."""
     end = 2 + 2 * int(words[1])
     options = [word for word in words[end:] if word.upper() not in ("NX", "XX")]
     return [["set", words[at], words[at + 1], *options] for at in range(2, end, 2)]
@@ -68,18 +72,20 @@ def _xadd_or_xtrim(words: list[str]) -> Commands:
 
 
 def _xdelex(words: list[str]) -> Commands:
+    """With KEEPREF, the default, XDELEX leaves consumer groups alone, just as XDEL does."""
     options, ids = _split(words, 2, "IDS")
     return [words if options - {"KEEPREF"} else ["xdel", words[1], *ids]]
 
 
 def _xnack(words: list[str]) -> Commands:
+    """Turn `XNACK ... FAIL`, which releases pending entries, into an XCLAIM by NOBODY."""
     options, ids = _split(words, 3, "IDS")
     claim = ["xclaim", *words[1:3], NOBODY, "0", *ids, "TIME", "0", "JUSTID"]
     return [claim if options == {"FAIL"} else words]
 
 
 def _restore(words: list[str]) -> Commands:
-    """Redis 8 leaves out the checksum of the collections that arrive with a slot."""
+    """Fill in a checksum of zeros, as Redis 8 logs it for collections that arrive with a slot."""
     payload = raw(words[3])
     body, check = payload[:-CHECK_BYTES], payload[-CHECK_BYTES:]
     if any(check):
@@ -88,7 +94,10 @@ def _restore(words: list[str]) -> Commands:
 
 
 def _function(words: list[str]) -> Commands:
-    """A slot brings its old owner's libraries along, even if there are none."""
+    """Drop a FUNCTION RESTORE without libraries, but keep the effect of its FLUSH option.
+
+    A slot migration logs the old owner's libraries even if there are none.
+    """
     if words[1].upper() != "RESTORE" or len(raw(words[2])) > FOOTER_BYTES:
         return [words]
     return [["function", "flush"]] if words[-1].upper() == "FLUSH" else []

@@ -3,8 +3,12 @@
     <cluster>-<index>-<time of the download>.backup    an ordinary backup
     <cluster>-<first index>-<last index>.entries       log records, and then their outcomes
 
-Files never change once they have their name. Those with entries may overlap, because small ones
-are merged and removed only later. So a copy that never deletes is a valid archive too.
+A restore loads a backup, and replays the entries after it. `archiver` writes the files, and this
+module lists and reads them.
+
+Files never change once they have their name. Those with entries may overlap: the archiver merges
+11-12, 13-14 and 15-16 into 11-16, and removes the small files only later. Readers accept that, so
+a mirror of the folder from which nothing is ever deleted is a valid archive too.
 
 Release 0.9 wrote no outcomes, and reads no further than the last entry.
 """
@@ -26,14 +30,16 @@ from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 
 STAMP: Final = "%Y%m%dT%H%M%SZ"
+# The groups are the cluster, an index, and either the last index or the time of the download.
 NAME: Final = re.compile(
     r"([0-9a-f]{16})-(\d{12,20})-(?:(\d{12,20})\.entries|(\d{8}T\d{6}Z)\.backup)", re.ASCII
 )
-MERGED_SECONDS: Final = 300.0  # that merged files stay, for whoever has just listed the folder
+# Small files stay this long after they were merged, since a reader may have just listed them.
+MERGED_SECONDS: Final = 300.0
 
 
 class EntriesFile(NamedTuple):
-    """The entries `first` to `last`."""
+    """A file with the entries from `first` up to and including `last`."""
 
     first: int
     last: int
@@ -43,6 +49,7 @@ class EntriesFile(NamedTuple):
         """Yield the verified records. Raises StorageError after the last good one."""
         with failing("read", self.path), open(self.path, "rb") as file:
             data = file.read()
+
         index = self.first
         with contextlib.suppress(ProtocolError):
             for record in records(data, 0, 1):
@@ -76,6 +83,7 @@ class Archive:
         self.backups: list[BackupFile] = []
         with failing("list", folder):
             found = [match for name in os.listdir(folder) if (match := NAME.fullmatch(name))]
+
         clusters = sorted({match[1] for match in found})
         if len(clusters) > 1:
             raise StorageError(
@@ -83,6 +91,7 @@ class Archive:
                 "cluster to a folder of their own"
             )
         self.cluster = "".join(clusters)
+
         for match in found:
             path = os.path.join(folder, match[0])
             if match[3]:
@@ -97,14 +106,21 @@ class Archive:
     def obsolete(
         self, now: float, keep_seconds: float, objection: Callable[[BackupFile], str]
     ) -> Iterator[str]:
-        """The files that no restore to a moment of the last `keep_seconds` needs.
+        """Yield the paths that no restore to a moment of the last `keep_seconds` needs.
 
-        A snapshot replaces older files only if there is no `objection` to it, such as damage.
+        The oldest such moment needs the last backup from before it. With seven days to keep, and
+        backups that are 10, 8 and 6 days old, the second stays, and so do all entries after it.
+
+        `objection` returns a reason not to rely on a backup, such as damage, or else "". If there
+        is one, we fall back on the backup before.
         """
         old = [backup for backup in self.backups if backup.seconds <= now - keep_seconds]
         while old and objection(old[-1]):
             old.pop()
         yield from (backup.path for backup in old[:-1])
+
+        # Entries up to `covered` are in that backup, or in a file that stays. A merged file is
+        # sorted before its parts, and so makes them obsolete.
         covered = old[-1].last if old else 0
         for file in self.entries:
             if file.last <= covered:

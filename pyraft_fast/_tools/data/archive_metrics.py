@@ -1,4 +1,8 @@
-"""The metrics that `backup --follow --http` serves to Prometheus."""
+"""The metrics that `backup --follow --http` serves to Prometheus.
+
+The archiver keeps running through outages and gaps, so a live process is no proof of a usable
+archive. These two gauges give operators something to alert on.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ LOSS: Final = "pyraft_archive_loss_time_seconds"
 
 
 def serve_metrics(archiver: Archiver, address: Address) -> None:
-    """Answer in a thread until the process ends. Raises StartError."""
+    """Start an HTTP server in a thread, which runs until the process ends. Raises StartError."""
     registry = CollectorRegistry()
     lag = Gauge(LAG, "Time since the archive was last current and usable.", registry=registry)
     lag.set_function(lambda: time.monotonic() - archiver.current_at)

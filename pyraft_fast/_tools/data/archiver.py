@@ -1,8 +1,26 @@
 """`pyraft-fast backup --follow`: keeps an archive up to date with a running cluster.
 
-It polls a node for committed entries, and goes on doing so while it downloads a snapshot. Any node
-will do, since all have the same committed log. If that node no longer has the next entry, the
-archive gets a gap, and a new snapshot to continue from. So it does if its own files are lost.
+A nightly backup loses up to a day of writes. The archiver polls a node for committed entries twice
+a second, and adds them to a folder (see `archive`). Any node will do, since all have the same
+committed log. From time to time it also downloads a snapshot, which shortens restores and lets old
+files go. A node keeps its log for us only while we keep asking, so we poll during long work too.
+
+Barriers
+--------
+A restore loads a snapshot and replays entries. A *barrier* is a place that a replay cannot be
+relied on to cross: a gap, a lost or damaged file, a repair, or an agreement, which may bring
+another version of the program. Each barrier calls for a new snapshot.
+
+    entries      101 ... 150   (dropped by the node)   201 ... 210 211 ...
+    snapshots   A                                               B
+
+The barrier is at 200. Entries from 201 on are stored at once, but the archive is not *restorable*
+until B has arrived. The moments from 151 to 209 are lost for good.
+
+Failures
+--------
+We wait out a full disk, and an outage of a cluster that has answered before. If the cluster's log
+does not continue ours, we stop, because an archive must never mix two histories.
 """
 
 from __future__ import annotations
@@ -79,6 +97,7 @@ def locked(folder: str) -> Iterator[None]:
                 raise StartError(f"another `backup --follow` is writing to {folder}") from None
             except OSError:
                 pass  # NFS cannot lock a folder
+
             for name in os.listdir(folder):
                 if name.endswith(TEMPORARY) and (name.startswith(INCOMING) or NAME.match(name)):
                     os.unlink(os.path.join(folder, name))
@@ -86,7 +105,10 @@ def locked(folder: str) -> Iterator[None]:
 
 
 def _restorable(archive: Archive) -> tuple[int, float]:
-    """The last entry that a restore reaches, and how long ago its file was written (or 0)."""
+    """Return the last entry that a restore reaches, and the age in seconds of that state's files.
+
+    The age is 0 if it is not known.
+    """
     paths = [backup.path for backup in archive.backups[-1:]]
     reached = archive.backups[-1].last if paths else 0
     for file in archive.entries:
@@ -98,7 +120,7 @@ def _restorable(archive: Archive) -> tuple[int, float]:
 
 
 class Archiver:
-    """Writes one archive, which must be `locked`. `say` takes lines for the operator."""
+    """Writes one archive, whose folder must be `locked`. `say` prints a line for the operator."""
 
     def __init__(
         self, client: Client, folder: str, keep_seconds: float, say: Callable[[str], None]
@@ -139,7 +161,8 @@ class Archiver:
     def run(self, move_on: Callable[[str], bool]) -> None:
         """Follow the cluster until interrupted. Raises RaftException if waiting cannot help.
 
-        `move_on` finds another node that may be in this cluster, and returns False without one.
+        `move_on(cluster)` points the client to a node that may belong to the archive's cluster. It
+        returns False if there is none.
         """
         while True:
             try:
@@ -187,12 +210,13 @@ class Archiver:
             self._paused_until = time.monotonic() + self._pause_seconds
 
     def _wait_for(self, what: str, why: str) -> None:
+        """Record that no entries can be added for now. Warn only when the obstacle changes."""
         if what != self._awaited:
             self._say(f"warning: waiting for {what} after entry {self.last}: {why}")
         self._awaited = what
 
     def _inspect(self) -> Archive:
-        """Ask for a snapshot if files are missing or damaged."""
+        """List and return the archive. If files are missing or damaged, require a new snapshot."""
         archive, inspector = Archive(self._folder), self._inspector
         if self.is_restorable() and (problem := inspector.problem(archive, self.last)):
             self._say(f"warning: {problem}; fetching a new snapshot to continue from")
@@ -212,9 +236,11 @@ class Archiver:
             self._say(f"warning: {failed('clean up', self._folder, error)}")
 
     def _objection(self, backup: BackupFile) -> str:
-        """Why a snapshot cannot replace the files before it. This host's clock may be wrong."""
+        """Return why a snapshot cannot replace the files before it, or "" if it can."""
         if damage := self._inspector.damage(backup):
             return damage
+
+        # If this host's clock jumped ahead, all files would look old. So the cluster must agree.
         is_recent = self._clock_ms - read_meta(backup.path).time_ms < 1000 * self._keep_seconds
         return "it is too recent by the cluster's clock" if is_recent else ""
 
@@ -223,7 +249,7 @@ class Archiver:
         return self._snapshot_index >= self._barrier_index
 
     def _require_snapshot(self, index: int) -> None:
-        """No restore gets past entry `index` until there is a snapshot that includes it."""
+        """Record a barrier at entry `index`, so that `step` fetches a snapshot that includes it."""
         self._barrier_index = max(self._barrier_index, index)
         self._needed_index = max(self._needed_index, index)
 
@@ -279,7 +305,12 @@ class Archiver:
             self._awaited = ""
 
     def _was_rewritten(self) -> bool:
-        """After a break, compare times too: nodes that were put back from copies reuse a term."""
+        """Whether the node has another entry in the place of our last one, judging by its time.
+
+        In Raft, index and term identify an entry. But if all nodes were put back from copies of
+        their folders, they can use both a second time. That interrupts our polls, so the extra
+        request is needed only after a pause.
+        """
         if self._term and time.monotonic() - self._matched_at > 2 * POLL_SECONDS:
             pieces = self._client.command("RAFT.ENTRIES", self.last)[3]
             if pieces and header(b"".join(map(raw, pieces))).time_ms != self._time_ms:
@@ -288,6 +319,7 @@ class Archiver:
         return False
 
     def _skip_to(self, index: int) -> None:
+        """Continue after entry `index`. That leaves a gap, unless the archive is new."""
         if self.last:
             self._say(f"warning: {missing(self.last, index)}, because the node has dropped them")
             self.lost_at = time.time()
@@ -297,7 +329,7 @@ class Archiver:
         self._require_snapshot(index)
 
     def _fetch_outcomes(self, first: int, last: int) -> bytes:
-        """What these entries did on the node, for a restore to check itself against."""
+        """Return the encoded outcomes of these entries, against which a restore checks itself."""
         # An entry has no outcome until the node has applied it. This read waits for that.
         self._client.command("RAFT.CLOCK")
         pieces = []
@@ -310,8 +342,10 @@ class Archiver:
         return b"".join(pieces)
 
     def _add(self, data: bytes, outcomes: bytes, last: int) -> None:
+        """Write one poll's entries as a file, and merge the recent files once there are enough."""
         self._write([(data, outcomes)], last)
         self._log_bytes_left -= len(data)
+
         self._unmerged.append((data, outcomes))
         count, size = len(self._unmerged), sum(len(entries) for entries, _ in self._unmerged)
         if count >= MERGE_FILES or size >= FILE_BYTES:
@@ -327,13 +361,16 @@ class Archiver:
             pass
 
     def _fetch_snapshot(self) -> None:
+        """Download a snapshot, and add it to the archive if it fits. Raises RaftException."""
+
         def pieces() -> Iterator[bytes]:
             command = self._client.command
             for piece in download(command, command("RAFT.BACKUP"), silent):
                 yield piece
                 if time.monotonic() >= self._poll_at:
                     self._poll()
-            self._poll()  # or a check could miss the entries that lead to this snapshot
+            # Store the entries up to the snapshot before it appears, or `log` would report a gap.
+            self._poll()
 
         silent, incoming = ProgressLine(None), os.path.join(self._folder, INCOMING)
         meta = write_file(incoming, pieces())
@@ -341,13 +378,17 @@ class Archiver:
             raise StorageError("it belongs to another cluster")
         if self._has_seen_groups and any(map(marks_part, read_items(incoming))):
             raise StorageError("the cluster now has groups, which cannot have an archive")
+
         path = os.path.join(self._folder, backup_name(self.cluster, meta.index, time.time()))
         with failing("write", path):
-            if meta.index < self._first_index:  # the node had not applied all that was committed
+            # The node had not yet applied all committed entries, so a new archive would begin with
+            # a gap after this snapshot. A later step fetches another.
+            if meta.index < self._first_index:
                 os.unlink(incoming)
                 return
             os.rename(incoming, path)
             self._log_bytes_left = max(SNAPSHOT_LOG_BYTES, os.path.getsize(path))
+
         self._snapshot_index = meta.index
         self._snapshot_at = time.monotonic() + min(self._keep_seconds / 4, SNAPSHOT_SECONDS_MAX)
         self._say(f"{path}: {shown(path, meta)}")

@@ -1,4 +1,10 @@
-"""Shows the arguments of machines' calls in a log, without the program and its secrets."""
+"""Makes the arguments of calls to machines readable for `pyraft-fast log`, and hides secrets.
+
+A Python caller's records are logged in a binary form, which we show as JSON. They may hold values
+such as a `SecretStr`. `log` does not have the user's program, so it cannot look at the types. But
+each machine's catalog entry lists its secrets: a record's field by its name, and a parameter by its
+position, as in "desk.login 2". Fields whose names look secret are hidden too.
+"""
 
 from __future__ import annotations
 
@@ -22,29 +28,37 @@ from pyraft_fast.machines._values.value_type import PREPARED
 
 
 class Arguments:
-    """The catalog entries in a history say which fields and parameters are secret."""
+    """Formats one history's commands. The first call to a machine makes it read the whole log."""
 
     def __init__(self, past: History) -> None:
         self._past = past
 
     @cached_property
     def _secrets(self) -> set[str]:
-        """Those of all releases. A call can enter the log before the entry for its class."""
+        """The secrets that any version of the program has declared.
+
+        We collect them in advance, since a call can be logged before its class's catalog entry.
+        """
         entries: list[Any] = []
+
+        # Read only the catalog, from the oldest and the newest snapshot.
         for place in self._past.snapshots[:1] + self._past.snapshots[1:][-1:]:
             with suppress(StorageError):  # the listing reports damage
                 store = read_stores(place.path, lambda _: False)
                 entries += store.databases.enter(MACHINES).data.values()
+
+        # The fifth word of a migration's command may be a new catalog entry.
         for record in self._past.entries(0):
             for name in (MIGRATE, COMPUTED_STEP) if b'"secrets"' in record else ():
                 entries += [word for words in system_commands(record, name) for word in words[4:5]]
+
         found = (json.loads(entry) for entry in entries if isinstance(entry, bytes))
         return {name for entry in found for name in entry.get("secrets", ())}
 
     def shown(self, words: list[Any]) -> list[Any]:
-        """A command in which records are JSON."""
+        """Return a command's words with records as JSON, and with secrets replaced."""
         name = unpinned(str(words[0]).lower())
-        if "." not in name:
+        if "." not in name:  # a call is named like "desk.login"
             return words
         return [
             REDACTED if f"{name} {at}" in self._secrets else self._word(word)
@@ -52,6 +66,7 @@ class Arguments:
         ]
 
     def _word(self, word: Any) -> Any:
+        """Return one argument as it is shown. If it cannot be decoded, it stays as it is."""
         with suppress(ValueError, TypeError, RecursionError, msgspec.DecodeError):
             data = word
             if isinstance(word, bytes) and word.startswith(PREPARED):
@@ -66,6 +81,7 @@ class Arguments:
         return word
 
     def _hidden(self, data: Any) -> Any:
+        """Copy decoded data without the values of secret fields, or our own GIVEN marker."""
         if isinstance(data, dict):
             return {
                 key: REDACTED if part is not None and self._is_secret(key) else self._hidden(part)

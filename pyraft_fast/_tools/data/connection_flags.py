@@ -50,7 +50,10 @@ def with_login(members: str, args: argparse.Namespace) -> ParsedAddresses:
 
 @contextlib.contextmanager
 def explained(rules: str = "") -> Iterator[None]:
-    """Add instructions to the errors for a missing password, and for a user without `rules`."""
+    """Add advice to the block's errors about a missing password or permission.
+
+    `rules` are the ACL rules that the tool needs. Without them, NoPerm passes unchanged.
+    """
     try:
         yield
     except NoPerm as error:

@@ -36,7 +36,14 @@ class Deadlines:
         return [NEVER if end == PERSISTENT else end for end in ends]
 
     def _from_ttls(self, keys: list[str]) -> list[Any]:
-        """Add PTTL to TIME. The sum is exact if TIME shows the same millisecond after PTTL."""
+        """Work out the deadlines on a server that lacks PEXPIRETIME, by adding PTTL to TIME.
+
+            command   TIME   PTTL a   TIME   PTTL b   TIME
+            reply     1000   500      1000   700      1001
+
+        Key a expires at 1500. Key b expires at 1700 or 1701, so we ask again, up to ATTEMPTS times.
+        A deadline that is off by one would look like a change in the next round.
+        """
         ends: dict[str, Any] = {}
         inexact = keys
         for _ in range(ATTEMPTS):
@@ -44,6 +51,7 @@ class Deadlines:
             commands = [command for key in asked for command in (["PTTL", key], ["TIME"])]
             local_ms = time.time_ns() // 1_000_000  # for a source that refuses TIME
             replies = self._source.ask_all([["TIME"], *commands])
+
             times = [_time_ms(reply) or local_ms for reply in replies[::2]]
             for at, (key, ttl) in enumerate(zip(asked, replies[1::2], strict=True)):
                 expires = isinstance(ttl, int) and ttl >= 0
@@ -63,6 +71,7 @@ def clock_warning(source: ImportSource, cluster: Client) -> str:
         after = _time_ms(cluster.command("TIME"))
     except NoPerm:
         return ""
+
     if not source_ms or before - SKEW_MS_MAX <= source_ms <= after + SKEW_MS_MAX:
         return ""
     where, when = ("behind", "early") if source_ms < before else ("ahead of", "late")
@@ -73,4 +82,5 @@ def clock_warning(source: ImportSource, cluster: Client) -> str:
 
 
 def _time_ms(reply: Any) -> int:
+    """Convert a reply of TIME to milliseconds. An error becomes 0."""
     return 0 if isinstance(reply, ReplyError) else int(reply[0]) * 1000 + int(reply[1]) // 1000

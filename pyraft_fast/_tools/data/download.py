@@ -1,4 +1,8 @@
-"""Writes backup files, which appear only once they are whole."""
+"""Writes downloaded files, and describes backups to the operator.
+
+A download goes to a temporary file first, so that a failure leaves an earlier backup of the same
+name intact. Only the owner may read the files, since they hold all of the cluster's data.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Imports RDB files, AOFs and backups. Nothing is sent until the whole input has been checked."""
+"""Imports RDB files, AOFs and backups. Nothing is sent until the whole input has been checked.
+
+An import cannot be undone, and a file's checksum is at its end. So we read an RDB file or a backup
+once to check it, and again to send its keys. An AOF is replayed in memory first (`scratch`).
+
+A file has a `name` for messages, and a `path` to read, which differs if it had to be unpacked.
+"""
 
 from __future__ import annotations
 
@@ -61,6 +67,8 @@ def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
                 raise DamagedFile(f"{first} is {what}")
     except OSError as error:
         raise StorageError(f"cannot read {name}: {error.strerror}") from None
+
+    # The base of an AOF is a valid file by itself, but lacks all writes since the last rewrite.
     if len(files) == 1 and (AOF_BASE in top or (parts.is_aof and ".base." in first)):
         reason = f"{first} is only the base of an AOF; import its whole folder to get later writes"
         target.refuse(0, "(increments)", reason)
@@ -134,9 +142,11 @@ def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: War
                     scratch.run(words)
                     show("replaying", file.tell(), size)
             except aof.Truncated as error:
+                # A crash can cut off only the last file. Anywhere else, writes are missing.
                 if number < len(files):
                     raise
                 warn(f"{error}; it is ignored, as Redis would ignore it")
+
     target.check_databases(scratch.databases())
     _send(_counted(scratch.entries(), scratch.store.databases.count_keys(), show), target)
 
@@ -145,6 +155,8 @@ def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> Non
     """Import keys, scripts and functions. Only `restore` brings back users and machines."""
     meta = snapshot.verify_snapshot(path)
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
+
+    # A DATABASE item begins each store. A Redis database has a number, and other stores have names.
     stores: list[Any] = [0]
     scripts, renamed = [], []
     for item in refuse_part(path, snapshot.read_items(path)):
@@ -163,21 +175,25 @@ def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> Non
             f"{len(renamed):,} keys are not text, and get new names: {renamed[0]!r:.60} becomes "
             f"{str(renamed[0])!r:.60}. Only `restore` keeps such names"
         )
+
     target.check_databases(store for store in stores if isinstance(store, int))
     for store in stores:
         if isinstance(store, str) and store not in BOOKKEEPING:
             what = "users" if store == USERS else "the state of machines"
             target.refuse(0, f"({store})", f"only `restore` brings back {what}")
+
     for client in target.each_group(0):
         for script in scripts:
             client.command("SCRIPT", "LOAD", script)
     items = _counted(snapshot.read_items(path), meta.keys, show)
-    all_keys = cache(partial(_read_keys, path))  # only a key that is no str needs them
+
+    # A key such as 1 becomes "1", which the backup may have too. Only then do we read all names.
+    all_keys = cache(partial(_read_keys, path))
     _send(rdb_entries(items, shift_ms, lambda *key: key in all_keys(), keeps_records=True), target)
 
 
 def _read_keys(path: str) -> set[tuple[object, object]]:
-    """The keys of a backup, each after its database."""
+    """Return all keys of a backup, as pairs of database and key."""
     keys: set[tuple[object, object]] = set()
     database: object = 0
     for item in snapshot.read_items(path):

@@ -1,4 +1,9 @@
-"""`pyraft-fast import`: its flags, progress display and final report."""
+"""`pyraft-fast import`: its flags, progress display and final report.
+
+The source decides who does the copying: `rounds` for a running Redis, `files` for a file, and
+`_server.zookeeper.importer` for a ZooKeeper. A key that cannot be imported does not stop the rest.
+`ImportTarget` collects such *refusals*, and we list them at the end.
+"""
 
 from __future__ import annotations
 
@@ -66,6 +71,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     is_zookeeper = args.source.lower().startswith("zk://")
     if is_zookeeper and (args.follow or args.delete):
         raise ConfigError("--follow and --delete do not work with a ZooKeeper as the source")
+
     options = client_options(args)
     target = ImportTarget(read_cluster(args.to), options)
     progress = ProgressLine(sys.stderr or out)
@@ -78,6 +84,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             progress.clear()
             out.write(f"{count:,} znodes were written\n")
             return 0
+
         if is_url(args.source):
             named = read_url(args.source)
             password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)
@@ -155,6 +162,7 @@ def _copy_server(
         removed += _remove_others(copier.find_others(), target, progress)
     if not args.follow:
         return removed
+
     switch = Switch()
     progress.print_line("Press Ctrl-C when nothing writes to the source any more.", is_needed=True)
     seconds = PAUSE_SECONDS
@@ -175,11 +183,13 @@ def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: Progres
         )
     if not others.absent:
         return 0
+
     examples = ", ".join(f"{key!r:.60}" for _, key in others.absent[:EXAMPLES_SHOWN])
     progress.warn(f"removing {len(others.absent):,} keys that the source lacks, such as {examples}")
     if progress.is_watched:
         progress.print_line(f"To keep them, press Ctrl-C within {DELETE_DELAY_SECONDS} seconds.")
         time.sleep(DELETE_DELAY_SECONDS)
+
     for database, key in others.absent:
         target.send(database, ["DEL", key])
     target.flush()
@@ -187,6 +197,7 @@ def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: Progres
 
 
 def _round(copier: Copier, progress: ProgressLine, follows: bool) -> tuple[Count, float]:
+    """Run one round and print its totals. Return them, and the seconds that it took."""
     began = time.monotonic()
     count = copier.round()
     seconds = time.monotonic() - began

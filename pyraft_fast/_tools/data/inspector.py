@@ -1,4 +1,9 @@
-"""Lets a running archiver find out that its files were deleted or damaged."""
+"""Lets a running archiver find out that its files were deleted or damaged.
+
+Otherwise the loss would show only in a restore, when it is too late. While the cluster is alive, a
+new snapshot makes the archive usable again. Reading every file at each inspection would be too
+slow, so results are cached until a file changes, or for an hour.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +35,10 @@ class _SharingDisk(OsDisk):
 
 
 class Inspector:
-    """Verifies an archive's files. That can take minutes, so it often calls `meanwhile`."""
+    """Verifies an archive's files.
+
+    That can take minutes, so it calls `meanwhile` between reads, which lets the archiver poll.
+    """
 
     def __init__(self, meanwhile: Callable[[], None]) -> None:
         self._meanwhile = meanwhile
@@ -38,19 +46,23 @@ class Inspector:
         self._trusted_until = 0.0
 
     def problem(self, archive: Archive, last: int) -> str:
-        """Why the files do not lead from the newest snapshot to entry `last`, or ""."""
+        """Return why the files do not lead from the newest snapshot to entry `last`, or ""."""
         if time.monotonic() >= self._trusted_until:
             self._verdicts, self._trusted_until = {}, time.monotonic() + TRUSTED_SECONDS
+
         if not archive.backups:
             return "the archive has no snapshot"
         if damage := self.damage(archive.backups[-1]):
             return damage
+
+        # Files may overlap, so a damaged one does no harm if another has its entries.
         reached = archive.backups[-1].last
         for file in archive.entries:
             if file.first <= reached + 1 <= file.last and not (damage := self.damage(file)):
                 reached = file.last
         if reached >= last:
             return ""
+
         following = (file.first - 1 for file in archive.entries if file.first > reached + 1)
         return damage or missing(reached, next(following, last))
 
@@ -60,6 +72,7 @@ class Inspector:
             found = os.stat(file.path)
         except OSError as error:
             return str(failed("read", file.path, error))
+
         key = file.path, found.st_size, found.st_mtime_ns
         if key not in self._verdicts:
             self._verdicts[key] = ""

@@ -1,4 +1,12 @@
-"""`pyraft-fast log`: lists the writes in a node's folder or an archive."""
+"""`pyraft-fast log`: lists the writes in a node's folder or an archive.
+
+An operator uses it to find the entry of a mistake, and then restores to just before that. So it
+shows commands as clients sent them, without our wrappers and without secrets, and leaves out
+entries that the nodes skipped. It also reports gaps and damage, which makes it an archive's check.
+
+A logged command has a *target*: a number that names its database or its worker (a table of
+handlers), or marks it as one of the nodes' own *system* commands (`_commands.targets`).
+"""
 
 from __future__ import annotations
 
@@ -53,7 +61,8 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     """Run the command and return its exit status. `put_out("")` flushes the output."""
     args = _parser().parse_args(argv)
     past = timeline.open_history(args.folder, args.nid)
-    arguments = Arguments(timeline.open_history(args.folder, args.nid))  # it reads ahead
+    # `Arguments` reads the log while we are in the middle of it, so it needs a history of its own.
+    arguments = Arguments(timeline.open_history(args.folder, args.nid))
     for entry in _effective(past, args.since):
         for target, logged in decode_record(entry.record):
             for place, words in _unwrapped(target, logged):
@@ -61,6 +70,7 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
                 if args.grep is None or args.grep.search(" ".join(texts)):
                     put_out((_as_json if args.json else _as_text)(entry, place, texts) + "\n")
     put_out("")
+
     found = [*past.warnings, past.ended]
     if isinstance(past, ArchiveHistory) and not args.since:
         found += timeline.verify_archive(past)
@@ -129,7 +139,11 @@ def _is_void(results: ResultHeader, head: Header, void: set[bytes]) -> bool:
 
 
 def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:
-    """The commands as clients sent them, each with its target."""
+    """Yield the commands that a client sent, with their targets, for one logged command.
+
+    A transaction is logged as one command that holds its writes. A write that may be retried is
+    wrapped in RAFT.ONCE.
+    """
     if (target, words[0]) == (SYSTEM_TARGET, EXEC):
         yield target, words[:1]
         for write in words[2]:
@@ -161,7 +175,10 @@ def _decoded(word: Any) -> Any:
 
 
 def _escaped(text: str) -> str:
-    """Binary data are quoted as in Redis, and text keeps its printable letters."""
+    """Quote a word for the terminal: binary data as Redis does, and text with its letters intact.
+
+    Bytes that were not UTF-8 show here as the surrogates that `_decoded` has made of them.
+    """
     return quoted(text) if re.search("[\udc80-\udcff]", text) else shown_word(text)
 
 

@@ -1,4 +1,8 @@
-"""Tells the user which group a tool is waiting for."""
+"""Tells the user which group a tool is waiting for.
+
+A client retries in silence while a group is down, so a long backup or import would just seem to
+hang. The other groups know which one is down, and a background thread asks them once a second.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +19,10 @@ ANSWER_SECONDS: Final = 2.0
 
 
 class Outages:
-    """While its block runs, looks at the groups in a thread, and passes each outage to `warn`.
+    """A context manager that watches the groups, and calls `warn` from its thread for each outage.
 
-    If the block gives up on the cluster, its error names the groups that are down.
+    If the block fails because the cluster is unavailable, the error names the groups that are down.
+    For a cluster without groups, the thread ends at its first answer.
     """
 
     def __init__(self, members: str, options: dict[str, Any], warn: Callable[[str], None]) -> None:
@@ -34,7 +39,9 @@ class Outages:
             raise type(error)(f"gave up: {'; '.join(self._down.values())}") from error
 
     def _watch(self) -> None:
-        asked = [0, 1]  # any group can tell, unless it is down itself
+        # Ask the groups in turn, since the one that we ask may be down itself. We guess their
+        # numbers until an answer lists them.
+        asked = [0, 1]
         while not self._is_over.wait(POLL_SECONDS):
             with contextlib.suppress(RaftException):
                 asked.append(asked.pop(0))
@@ -48,6 +55,7 @@ class Outages:
                 self._take(groups)
 
     def _take(self, groups: list[dict[str, Any]]) -> None:
+        """Remember which groups are down in a reply of RAFT.GROUPS, and warn of the new ones."""
         members = {group["group"]: group["addresses"] for group in groups if not group["is_up"]}
         down = {
             group: f"group {group} ({', '.join(addresses)}) has no leader or cannot be reached"

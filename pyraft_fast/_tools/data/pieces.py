@@ -2,6 +2,14 @@
 
 One RESTORE of a million elements would block every node for seconds. Between small commands, other
 clients get their turn.
+
+A `Value` is a pair of a type and its *plain* form, which consists of Python's own containers:
+
+    list, set     the elements
+    hash          a dict
+    sorted set    [member, score, member, score, ...]
+    stream        [state, groups, block, block, ...], as in `_commands.state.stream_codes`
+    record        a `Record`: a handler's value whose parts keep their Python types
 """
 
 from __future__ import annotations
@@ -25,7 +33,9 @@ ADDING: Final = {LIST: "RPUSH", SET: "SADD", HASH: "HSET", SORTED_SET: "ZADD"}
 COUNTING: Final = {LIST: "LLEN", SET: "SCARD", HASH: "HLEN", SORTED_SET: "ZCARD", STREAM: "XLEN"}
 PIECE_BYTES: Final = MIB
 STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
-PENDING_AT: Final = 5  # in a stream's group; active times may follow, which RESTORE does not take
+# The position of the pending entries in a consumer group's list. The consumers' active times may
+# follow, which RESTORE does not take.
+PENDING_AT: Final = 5
 Command = list[Any]
 
 
@@ -66,6 +76,7 @@ def pieces_of(key: str, value: Value) -> Iterator[list[Command]]:
     if kind == STREAM:
         yield from _stream_pieces(key, plain)
         return
+
     if kind == SORTED_SET:
         elements: Any = zip(map(repr, plain[1::2]), plain[::2], strict=True)
     else:
@@ -89,6 +100,10 @@ def _leaves_of(value: object) -> list[object]:
 
 
 def _record_pieces(key: str, value: Any) -> Iterator[list[Command]]:
+    """Send a record as several RESTOREs, since HSET and the like would turn its parts into text.
+
+    Each payload but the first is marked to extend the key's value instead of replacing it.
+    """
     make = RedisList if isinstance(value, RedisList) else type(value)
     elements = value.items() if make is dict else value
     for number, piece in enumerate(_grouped(elements, _leaves_of)):
@@ -99,6 +114,7 @@ def _record_pieces(key: str, value: Any) -> Iterator[list[Command]]:
 def _grouped(
     rows: Iterable[Any], words_of: Callable[[Any], Sequence[Any]] = tuple
 ) -> Iterator[list[Any]]:
+    """Split rows into lists within the limits on words and bytes. An oversized row goes alone."""
     piece: list[Any] = []
     words = nbytes = 0
     for row in rows:
@@ -123,10 +139,12 @@ def _stream_pieces(key: str, plain: list[Any]) -> Iterator[list[Command]]:
     if _pending_words(groups) > thresholds.import_piece_words:
         ids = {entry[0] for block in blocks for entry in entries_of(block)}
         groups = [_move_to_claims(key, group, ids, claims) for group in groups]
+
     yield [["RESTORE", key, 0, dump_value((STREAM, [[0] * len(state), groups]))]]
     entries = (entry for block in blocks for entry in entries_of(block))
     yield from _grouped(["XADD", key, shown_id(entry[0]), *entry[1:]] for entry in entries)
     yield from _grouped(claims)
+
     last, deleted = f"{state[0]}-{state[1]}", f"{state[2]}-{state[3]}"
     yield [["XSETID", key, last, "ENTRIESADDED", state[4], "MAXDELETEDID", deleted]]
 
@@ -136,7 +154,11 @@ def _pending_words(groups: list[list[Any]]) -> int:
 
 
 def _move_to_claims(key: str, group: list[Any], ids: set[int], claims: list[Command]) -> list[Any]:
-    """Turn pending entries into XCLAIMs. Deleted ones cannot be claimed, and stay in the group."""
+    """Append an XCLAIM to `claims` for each pending entry, and return the group without those.
+
+    This keeps a long list of pending entries out of the first RESTORE. `ids` are the stream's
+    entries. A pending entry that was deleted from the stream cannot be claimed, and so it stays.
+    """
     *head, consumers, pending = group[: PENDING_AT + 1]
     kept = []
     for at in range(0, len(pending), 5):

@@ -1,4 +1,8 @@
-"""Asks one particular node, without the retries and redirections of a client."""
+"""Asks one particular node, without the retries and redirections of a client.
+
+A `Client` hides failures by moving to another node. Tools such as `status` must know which node has
+answered, and must report a silent one promptly. Each request here opens its own connection.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,8 @@ from pyraft_fast.errors import (
     WrongPass,
 )
 
-DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed
+# The default address: all nodes of `pyraft-fast dev`, since the user may have killed any of them.
+DEV_PORTS: Final = "5010,5020,5030"
 ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
 ERRORS_BY_CODE: Final = {ClusterDown.code: ClusterDown, Loading.code: Loading}
 
@@ -38,7 +43,10 @@ def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddress
 
 
 def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:
-    """Keep the nodes of the cluster that a new client would take, or all if none answers."""
+    """If the listed nodes belong to several clusters, keep those that a new client would choose.
+
+    Nodes that do not answer are dropped too, unless none answers.
+    """
     if len(named.members) == 1:
         return named
     user = named.user or "default"
@@ -47,15 +55,19 @@ def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:
     census = take_census(state, named.members, {}, START_SECONDS)
     if not census:
         return named
+
     answers = {member: census[member] for member in named.members if member in census}
     cluster = favourite(answers)
     return named._replace(members=[at for at, node in answers.items() if node.cluster == cluster])
 
 
 def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool = False) -> Any:
-    """Run one command. Raises NoAnswer if the node is silent, and else RaftException.
+    """Run one command on `member`, with the credentials in `named`, and return its reply.
 
-    If the login fails, the default user may still run it, unless it `needs_login`.
+    The command is sent right behind AUTH. If AUTH fails, it runs as the default user, which may be
+    enough. With `needs_login`, a wrong password is an error even then.
+
+    Raises NoAnswer if the node cannot be reached, and another RaftException for an error reply.
     """
     commands = [["AUTH", named.user, named.password]] if named.password else []
     commands.append([*words])
@@ -66,6 +78,7 @@ def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool 
     except OSError as error:
         reason = getattr(error, "strerror", None) or error
         raise NoAnswer(f"no node answers at {member} ({reason})") from None
+
     is_refused = _has_code(reply, NoAuth.code)
     if login and (is_refused or (needs_login and _has_code(login[0], WrongPass.code))):
         raise WrongPass(f"{member} rejected the user name or password")
@@ -83,7 +96,11 @@ def _has_code(reply: object, code: str) -> bool:
 
 
 def ask_any(named: ParsedAddresses, *words: Any) -> tuple[Address, Any]:
-    """Return the first listed node that answers, and its reply. A removed one may only refuse."""
+    """Return the first listed node that runs the command, and its reply.
+
+    An error does not end the search, since that node may have been removed from the cluster. If all
+    nodes fail, we raise an error reply in preference to NoAnswer.
+    """
     *earlier, last = named.members
     refusal: RaftException | None = None
     for member in earlier:

@@ -1,4 +1,9 @@
-"""`pyraft-fast rebalance`: gives every group the same number of slots."""
+"""`pyraft-fast rebalance`: gives every group the same number of slots.
+
+A new group starts without slots, and one that is to leave must give up all of its own. The groups
+move the keys themselves (`_server.sharding`). This command only plans the moves, starts them one at
+a time, and waits. It keeps no state, so a second run plans from wherever the slots are then.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +40,7 @@ interrupted, the current move still finishes; run it again for the rest.
 
 
 class Step(NamedTuple):
-    """One move."""
+    """A move of some slots from the group `source` to the group `target`."""
 
     source: int
     target: int
@@ -43,11 +48,16 @@ class Step(NamedTuple):
 
 
 def plan(owned: Mapping[int, Slots], leaving: Collection[int]) -> list[Step]:
-    """Return the moves that even out the other groups, with as few slots as possible."""
+    """Return the moves that empty the `leaving` groups, and give all others an equal share.
+
+    As few slots as possible move. Three groups get 5462, 5461 and 5461 of the 16384 slots, and the
+    larger share goes to the group that has the most already.
+    """
     left = dict(owned)
     staying = sorted(set(owned) - set(leaving), key=lambda group: (-len(owned[group]), group))
     share, extra = divmod(SLOTS, len(staying))
     wanted = {group: share + (at < extra) for at, group in enumerate(staying)}
+
     steps = []
     for target in staying:
         for source in sorted(owned):
@@ -75,6 +85,8 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             group: stack.enter_context(cluster.bind(Client(args.address, group=group, **options)))
             for group in groups
         }
+
+        # An interrupted run may have left a move under way. Plan only when that has ended.
         for group, client in clients.items():
             _finished_moves(client, partial(_show, progress, f"group {group} is busy", 0, 0))
         owned = {group: Slots.of(_describe(clients[group])["slots"]) for group in groups}
@@ -90,6 +102,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
                 _move(clients[step.source], leader_id, step, show)
             done += len(step.slots)
         progress.clear()
+
         for group in () if args.dry_run else sorted(set(args.remove)):
             clients[FIRST].command("CLUSTER", "FORGET", _describe(clients[group])["leader_id"])
             out.write(f"group {group} has left the cluster. {STOPPING_ADVICE}\n")
@@ -114,6 +127,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _describe(client: Client) -> Any:
+    """Return the row of RAFT.GROUPS for the group that this client talks to."""
     return next(group for group in client.command("RAFT.GROUPS") if group["is_mine"])
 
 
@@ -135,13 +149,17 @@ def _finished_moves(client: Client, show: Callable[[Any], None]) -> list[Any]:
 
 
 def _move(source: Client, node_id: str, step: Step, show: Callable[[Any], None]) -> None:
+    """Move slots to the group of node `node_id`, and wait. Raises CommandError if they stay."""
     earlier = {move["name"] for move in _finished_moves(source, show)}
     ends = [end for pair in step.slots.ranges for end in pair]
     reason = ""
     try:
         source.command("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *ends, "NODE", node_id)
-    except CommandError as error:  # also if the client had to repeat it, so the history decides
+    except CommandError as error:
+        # The client may have resent the command, and been refused because the first try worked.
+        # So only the list of moves tells whether it has failed.
         reason = str(error)
+
     for move in _finished_moves(source, show):
         if move["name"] not in earlier and move["slot_ranges"] == str(step.slots):
             if move["state"] == SUCCESS:

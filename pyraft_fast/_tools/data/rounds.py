@@ -1,5 +1,8 @@
 """Copies a running Redis into a cluster, in rounds.
 
+An application can keep writing to its Redis while `import --follow` repeats the rounds. A round
+that begins after the last write leaves the cluster with the same data.
+
 Each round reads every key of the source. It sends the keys whose deadline or DUMP checksum has
 changed since the previous round, and removes those that have disappeared.
 
@@ -89,6 +92,8 @@ class Copier:
         self._sent = 0
         for database in sorted({*databases, *self._seen}):
             self._select(database)
+
+            # Each key that we find moves from `before` to `now`. Those left over may be deleted.
             before, now = self._seen.get(database, SentKeys()), SentKeys()
             for keys in self._keys():
                 fresh = [key for key in keys if key not in now.checks]  # SCAN can repeat keys
@@ -99,6 +104,7 @@ class Copier:
                     self._on_progress(done, total)
             removed += self._remove_vanished(database, before, now)
             self._seen[database] = now
+
         self._copy_functions()
         self._target.flush()
         return Count(done, self._sent, removed)
@@ -109,7 +115,10 @@ class Copier:
             self._selected = database
 
     def _remove_vanished(self, database: int, before: SentKeys, now: SentKeys) -> int:
-        """Remove the keys that are left in `before` and were deleted. Returns how many."""
+        """Delete the keys left in `before` that the source no longer has, and return how many.
+
+        A key that has moved to another master stays in the cluster, and we stop tracking it.
+        """
         removed = 0
         for key, answer in self._exist(list(before.checks)):
             if answer == 0:
@@ -179,19 +188,25 @@ class Copier:
                 continue
             if payload is None or end_ms == GONE:  # deleted or expired since SCAN
                 if old is not None:
+                    # Put it back, so that `_remove_vanished` deletes our copy.
                     before.record(key, old, 0)
                 continue
+
+            # A payload of DUMP ends with a checksum of the value.
             nbytes += len(payload)
             check = int.from_bytes(payload[-CHECK_BYTES:], "little")
             now.record(key, check, end_ms)
             has_value = old == check and (database, key) not in target.refusals
             if has_value and end_ms == old_end_ms:
                 continue
+
             self._sent += 1
             is_renewable = has_value and len(payload) > RESENT_BYTES_MAX
             if not (is_renewable and target.renew(database, key, end_ms)):
                 target.put_payload(database, key, end_ms, payload)
-        fits = ASKED_BYTES * len(keys) // max(nbytes, 1)  # if the next keys are of similar size
+
+        # Size the next pipeline for values like these. It at most doubles, since they may differ.
+        fits = ASKED_BYTES * len(keys) // max(nbytes, 1)
         self._asked = max(1, min(ASKED_MAX, 2 * self._asked, fits))
 
     def _copy_functions(self) -> None:
@@ -202,8 +217,11 @@ class Copier:
         if not isinstance(payload, bytes) or payload == self._functions:
             return
         self._functions = payload
+
         body = payload[:-FOOTER_BYTES]
-        sealed = seal([body])  # as version 10
+
+        # Replace the footer, whose RDB version may be too new, with one of version 10.
+        sealed = seal([body])
         try:
             names = _library_names(sealed) if body else set()
         except CommandError as error:
@@ -217,7 +235,7 @@ class Copier:
             self._target.put_functions(sealed)
 
     def _has_libraries(self) -> bool:
-        """Whether the source has any, even if its user may not read them."""
+        """Whether the source has function libraries. INFO tells even if FUNCTION DUMP is denied."""
         info = self._source.ask("INFO", "memory")
         return re.search(rb"number_of_libraries:[1-9]", info) is not None
 

@@ -35,10 +35,11 @@ TIMED: Final = frozenset({"xclaim", "xgroup"})  # these record when a consumer w
 
 
 class Scratch:
-    """A private data set. Command handlers see it as their node.
+    """A private data set, which our own command handlers accept in place of a node.
 
-    A key that cannot be imported holds a `TreeNode` with the reason, a type that Redis does not
-    have. So the reason follows the key through RENAME, and disappears with DEL or SET.
+    A key that cannot be imported holds a placeholder with the reason. The placeholder follows the
+    key through RENAME, and disappears with DEL or SET, so only problems that last are reported. It
+    is a `TreeNode`, because Redis has no such type, and so no real value can be mistaken for one.
     """
 
     def __init__(self) -> None:
@@ -57,6 +58,8 @@ class Scratch:
             self.run(["function", "load", "replace", entry.code])
             return
         store = self.store.databases.enter(entry.database)
+
+        # The store marks a deadline on the wall clock with a negative sign.
         deadline = -entry.end_ms if entry.end_ms else None
         if entry.trouble:
             store.load_thawed(entry.name, TreeNode(reason=entry.trouble), deadline)
@@ -91,14 +94,16 @@ class Scratch:
             raise ValueError("the command is not supported")
         if not spec.fits(len(words) - 1):
             raise arity_error(name)
+
         node = inside(self, self.database)
         if spec.group == "hash" and node.store.data.kind(words[1]) is TreeNode:
-            return  # it would take the reason for a field
+            return  # a hash command would treat the placeholder as a hash
         if name not in TIMED:
             if isinstance(reply := spec.function(node, words), RaftException):
                 raise reply
             return
-        # These need the real time, so hide the key's deadline from them.
+
+        # These commands need the real time, at which the key may have expired. Hide its deadline.
         store, key = node.store, words[1 + (name in KEY_SECOND)]
         deadline, store.now_ms = store.deadlines.get(key), self._now_ms
         store.clear_ttl(key)
@@ -110,6 +115,10 @@ class Scratch:
                 store.deadlines[key] = deadline
 
     def _fail(self, words: list[str], reason: str) -> None:
+        """Put a placeholder under a failed command's key, or list the command if it has no key.
+
+        The first reason stays, since later commands may fail only because of the placeholder.
+        """
         name = words[0].lower()
         at = 1 + (name in KEY_SECOND)
         data = self.store.databases.enter(self.database).data
@@ -126,6 +135,7 @@ class Scratch:
         """Yield the result, including everything that cannot be imported."""
         for name, reason in self._skipped.items():
             yield Key(0, f"({name.upper()})", None, (STRING, ""), reason)
+
         for entry in rdb_entries(self.store.dump_items(), 0):
             if isinstance(entry, Key):
                 store = self.store.databases.enter(entry.database)

@@ -1,4 +1,8 @@
-"""The connection to the Redis or Valkey server that is being imported."""
+"""The connection to the Redis or Valkey server that is being imported.
+
+Unlike our `Client`, it follows no redirections and never retries. Replies stay bytes, and a
+pipeline returns errors as values, so that one unreadable key does not end the import.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""Asks each listed node for its cluster, since a backup must not settle for a majority of them.
+"""Finds out which cluster each of the nodes on the command line belongs to.
 
-A node that has lost its files may have founded an empty cluster, which a backup must not copy.
+A node that has lost its files may have founded a new, empty cluster at its old address. An ordinary
+client goes with the majority of the nodes. A backup must not guess, since it could save the empty
+cluster and report success. So we ask every node, and let the operator decide if they disagree.
 """
 
 from __future__ import annotations
@@ -21,7 +23,10 @@ FUTURE_INDEX: Final = 2**62  # so that the answer has no entries
 
 
 class Survey:
-    """The ids of the listed nodes' clusters. It leaves out the nodes that refuse the login."""
+    """The cluster id of each listed node, asked once at construction.
+
+    Nodes that refuse the login are left out. If only one node is listed, nothing is asked.
+    """
 
     def __init__(self, named: ParsedAddresses) -> None:
         self._named = named
@@ -32,6 +37,7 @@ class Survey:
                 self._clusters = {node: cluster for node, cluster in found if cluster is not None}
 
     def _ask(self, node: Address) -> str | None:
+        """Return a node's cluster id, "" if it cannot tell, or None if it refuses the login."""
         try:
             cluster: str = ask(self._named, node, "RAFT.ENTRIES", FUTURE_INDEX, needs_login=True)[0]
         except (NoAuth, WrongPass):
@@ -41,7 +47,7 @@ class Survey:
         return cluster if cluster.strip("0") else ""
 
     def _ask_info(self, node: Address) -> str:
-        """A node that has had no leader since its start answers little else than INFO."""
+        """Return the id from INFO, or "". This works even if a node has not seen a leader yet."""
         with contextlib.suppress(RaftException):
             info = ask(self._named, node, "INFO", "raft")
             if found := re.search(r"raft_cluster_id:([1-9]\d*)", str(info)):
@@ -49,7 +55,7 @@ class Survey:
         return ""
 
     def _has_groups(self, node: Address) -> bool:
-        """Each group has an id of its own."""
+        """Whether a node is part of a cluster with groups, in which each group has its own id."""
         with contextlib.suppress(RaftException):
             return bool(ask(self._named, node, "HELLO", 3)["mode"] == "cluster")
         return False
@@ -59,7 +65,10 @@ class Survey:
         return next(filter(None, self._clusters.values()), "")
 
     def steer(self, client: Client, cluster: str = "") -> bool:
-        """Send a client to a node of that cluster, or of any. False if no node can be one."""
+        """Point a client to a node of `cluster`, or of any cluster if that is "".
+
+        A node whose cluster is unknown is the last resort. Returns False if no node qualifies.
+        """
         nodes = [node for node, own in self._clusters.items() if own in ("", cluster or own)]
         if cluster:
             client._cluster.binding = ClusterBinding(cluster)

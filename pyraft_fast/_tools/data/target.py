@@ -1,4 +1,12 @@
-"""Writes imported keys to the cluster, and keeps a list of those that failed."""
+"""Writes imported keys to the cluster, and keeps a list of those that failed.
+
+Most keys become one `RESTORE ... REPLACE` with an absolute deadline. That is idempotent, so it can
+go in a pipelined batch, part of which a leader change may repeat. A large collection would block
+the nodes, so it is built in `pieces` under a temporary name, its *staging key*, and then renamed.
+
+Sizes are measured in bytes and in *words*, the strings and numbers in a value. The time that
+RESTORE takes depends on the latter.
+"""
 
 from __future__ import annotations
 
@@ -115,7 +123,11 @@ class ImportTarget:
         self._put_in_pieces(database, key, end_ms, value)
 
     def put_payload(self, database: int, key: str, end_ms: int, payload: bytes) -> None:
-        """Like `put`, for a reply of DUMP. Newer formats are converted for older nodes."""
+        """Like `put`, for a reply of DUMP.
+
+        Strings and small values are passed on as they are. Others are decoded, because they may
+        need splitting, or are in a format that older nodes cannot read.
+        """
         is_string = payload[0] == FORMS[STRING]
         if version_of(payload) not in VERSIONS:
             self.refuse(database, key, f"RDB version {version_of(payload)} is not supported")
@@ -161,6 +173,7 @@ class ImportTarget:
         self._waiting_bytes = self._waiting_words = 0
         if not waiting:
             return
+
         answers = self.client(self._database).batch(waiting)
         for command, answer in zip(waiting, answers, strict=True):
             if isinstance(answer, RaftException):
@@ -173,6 +186,7 @@ class ImportTarget:
         self.refusals[database, key] = reason
 
     def _took(self, database: int, key: str, is_set: bool = True) -> None:
+        """Record that the cluster has accepted a key's new value, or its deletion."""
         self.taken += is_set
         if self.refusals:  # it may have been refused in an earlier round
             self.refusals.pop((database, key), None)
@@ -183,9 +197,11 @@ class ImportTarget:
             self.client(0).command("FUNCTION", "RESTORE", payload, "REPLACE")
         except CommandError as error:
             self.refuse(0, FUNCTIONS, str(error))
+
+            # One bad library fails the whole command, so try each by itself.
             with contextlib.suppress(CommandError):
                 codes = restore_libraries(payload, accepts_newer=True)
-                for code in codes if len(codes) > 1 else ():  # one must not cost the others
+                for code in codes if len(codes) > 1 else ():
                     self.put_functions(dump_libraries([code]))
 
     def remove_library(self, name: str) -> None:
@@ -203,10 +219,14 @@ class ImportTarget:
         if client.groups():  # RENAME needs both keys in one slot
             names = (f"{key}{STAGING_SUFFIX}:{number}" for number in count())
             staging = next(name for name in names if slot_of(name) == slot_of(key))
+
+        # A deadline in the past, of the key or of all its fields, removes the staging key at once.
         may_be_gone = bool(end_ms)
         try:
             if not any(_build(client, staging, value) for _ in range(BUILD_ATTEMPTS)):
                 raise CommandError("the cluster did not keep all of its elements")
+
+            # This replaces the provisional deadline that `_build` has set.
             client.command(*(("PEXPIREAT", staging, end_ms) if end_ms else ("PERSIST", staging)))
             for commands in lifetimes_of(staging, value):  # last, since they may remove fields
                 may_be_gone = True
@@ -240,6 +260,8 @@ def _build(client: Batches, key: str, value: Value) -> bool:
             for reply in client.batch(commands):
                 if isinstance(reply, RaftException) and not is_stale_stream_id(reply):
                     raise reply
+
+        # The key exists now. Let it expire in case this import is interrupted.
         if number == 0:
             client.command("PEXPIRE", key, STAGING_MS)
     return bool(client.command(counting_command(value), key) == length_of(value))

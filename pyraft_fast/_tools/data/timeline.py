@@ -1,4 +1,10 @@
-"""The entries of a node's folder or an archive, with their wall-clock times."""
+"""The entries of a node's folder or an archive, with their wall-clock times.
+
+Operators name a moment by the wall clock, but entries are stamped with the log clock, which never
+goes back. The difference between the two is the *shift*. Agreement entries change it, and each
+snapshot's header has the shift of its time. `log` and `restore` both use this module, so a time
+that one prints means the same to the other. It also finds what they need to know about gaps.
+"""
 
 from __future__ import annotations
 
@@ -47,33 +53,39 @@ def open_history(folder: str, nid: str | None) -> History:
 
 
 def walk(past: History, behind: int) -> Iterator[TimedEntry]:
-    """Yield the entries after index `behind`.
+    """Yield the entries after index `behind`, each with the shift that applied to it added in.
 
-    Their headers have the log's clock, and the agreement says how far the wall clock is ahead.
+    `behind` must be 0 or the index of a snapshot, since only there is the shift known.
     """
     agreement = Agreement()
     if past.snapshots and past.first > 1:  # the best guess for entries before the first snapshot
         agreement = _agreement_of(past.metas[past.snapshots[0].index])
+
     last = behind or past.first - 1
     for record in past.entries(behind):
         head = header(record)
+
+        # A snapshot has the right agreement even if its entry was lost in a gap.
         if (meta := past.metas.get(head.index - 1)) is not None:
             agreement = _agreement_of(meta)
         for words in system_commands(record, AGREE):
-            if words[1] >= agreement.index:  # else it was overtaken by another one
+            # A proposal has no effect if it was made before the current agreement.
+            if words[1] >= agreement.index:
                 agreement = read_agreement(words[2])._replace(index=head.index)
+
         gap = missing(last, head.index - 1) if head.index > last + 1 else ""
         yield TimedEntry(head, head.time_ms + agreement.shift_ms, record, gap, not past.uncommitted)
         last = head.index
 
 
 def missing(behind: int, last: int) -> str:
-    """Describe a gap."""
+    """Describe a gap that begins after entry `behind`, and ends with entry `last`."""
     return f"entries {behind + 1} to {last} are missing"
 
 
 def system_commands(record: bytes, name: str) -> list[list[Any]]:
-    """An entry's system commands of this name. Most entries need not be decoded for that."""
+    """Return the commands of this name that the nodes themselves have put into an entry."""
+    # Searching the bytes first saves decoding most entries.
     if name.encode() not in record or header(record).kind != KIND_COMMANDS:
         return []
     found = decode_record(record)
@@ -96,9 +108,10 @@ def starts(past: History) -> list[tuple[StartingPoint, int]]:
 
 
 def surely_before(past: History, wall_ms: int) -> int:
-    """The index of the newest snapshot up to which no entry has this time or a later one, or 0.
+    """Return the index from which a search for the time `wall_ms` can begin, or 0.
 
-    Its own time does not tell, if the clocks have been set back.
+    That is the newest snapshot whose entries are all earlier. If the clocks were set back, a
+    snapshot of 14:28 may include an entry of 14:31, so we reckon with the largest known shift.
     """
     shift_ms = max(shifts(past), default=0)
     earlier = (at for at, meta in past.metas.items() if meta.time_ms + shift_ms < wall_ms)
@@ -111,21 +124,24 @@ def shifts(past: History) -> set[int]:
 
 
 def verify_archive(past: ArchiveHistory) -> Iterator[str]:
-    """Yield the obstacles to a restore that a walk through the entries does not meet.
+    """Yield a message for each problem that would stop a restore, and that `walk` does not see.
 
-    Damaged snapshots are removed from `past`.
+    These are damaged snapshots, entries missing at either end of the log, and a repair after the
+    newest snapshot. Damaged snapshots are removed from `past`.
     """
     for place in past.snapshots[:]:
         try:
             verify_snapshot(place.path)
         except StorageError as error:
             past.snapshots.remove(place)
-            if os.path.exists(place.path):  # else it has just become obsolete
+            if os.path.exists(place.path):  # a running archiver may have removed it as obsolete
                 yield str(error)
+
     indexes = [place.index for place, _ in starts(past)]
     if not indexes:
         yield "nothing can be restored until `backup --follow` has fetched a snapshot"
         return
+
     if past.first > indexes[0] + 1:
         yield missing(indexes[0], past.first - 1)
     if (end := max(past.last, indexes[0])) < indexes[-1]:
