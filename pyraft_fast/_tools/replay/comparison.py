@@ -4,7 +4,9 @@ Only two things record what the log originally did: later snapshots, and the ori
 there are two methods. One replays from an older state to the newest snapshot and compares the data.
 The other replays through both programs and compares each command's reply and changes.
 
-A first pass finds what differs. If anything does, a second pass collects examples.
+A log may have millions of commands, so a first pass compares only checksums. If any differ, a
+second pass in fresh processes replays the log again, and collects the values for a few examples.
+A *run* is one execution of a command. Runs are numbered in log order, alike in both passes.
 """
 
 from __future__ import annotations
@@ -51,7 +53,11 @@ class Example(NamedTuple):
 
 @dataclass(slots=True)
 class CommandDifferences:
-    """The differences for one command name: `count` of `total` runs, or keys if `total` is 0."""
+    """The differences for one command name.
+
+    In `Verdict.commands`, `count` of its `total` runs differ. In `Verdict.keys`, it was the last to
+    write `count` of the differing keys, and `total` is 0.
+    """
 
     count: int = 0
     total: int = 0
@@ -100,6 +106,7 @@ def with_snapshot(past: NodeHistory, program: str) -> Verdict:
         player.ask("state")
         keys = differing(blocks(words_in(target.path)), player.blocks())
     verdict.keys_total = len(keys)
+
     if keys:
         with ReplayProgram(program, past) as player:
             player.ask("trace", place, target.index, [], keys[:KEYS_MAX])
@@ -157,6 +164,8 @@ def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
             name, total = totals[at]
             examples = [_example(seen[at], seen_now[at], plain) for at in run.numbers]
             verdict.commands[name] = CommandDifferences(run.count, total, examples)
+
+        # Blame a key on its last writer in the old program, or else on that in the new one.
         both = zip(writers, writers_now, strict=True)
         known = (then if then[1] else now for then, now in both)
         others = [by for by in known if by[1] not in verdict.commands]  # those are reported above
@@ -201,7 +210,10 @@ class _Runs:
 
 
 def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int, _Runs]:
-    """The runs that differ, keyed by the number of the command's name."""
+    """Compare two programs' blocks of checksums, and group the differing runs by command name.
+
+    The keys are the numbers that the tracer has given to the names.
+    """
     found: dict[int, _Runs] = {}
     number = 0
     for first, other in zip(before, after, strict=True):
@@ -218,10 +230,11 @@ def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int
 
 
 def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
-    """Compare one run of a command in both programs."""
+    """Compare one run of a command in both programs. The arguments are values of `Trace.seen`."""
     index, command, answer, held = before
     _, _, answer_now, held_now = after
     changes = [*answers_apart(answer, answer_now)]
+
     old = {hashable(key): (changed, digest) for key, changed, digest in held}
     new = {hashable(key): (changed, digest) for key, changed, digest in held_now}
     for key in {**old, **new}:
@@ -238,7 +251,11 @@ def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
 def _by_writer(
     writers: list[Any], before: Values, after: Values, plain: PlainBytes
 ) -> dict[str, CommandDifferences]:
-    """Keys that differ in the end, by the command that wrote them last."""
+    """Group the keys that differ in the end by the command that wrote them last.
+
+    `writers` are rows of `Trace.writers`. `before` and `after` fetch values from the two states,
+    which we do only for the keys that become examples.
+    """
     found: dict[str, CommandDifferences] = {}
     chosen: list[Any] = []
     for by in writers:
@@ -246,6 +263,7 @@ def _by_writer(
         row.count += 1
         if row.count <= EXAMPLES:
             chosen.append(by)
+
     keys = [hashable(key) for key, *_ in chosen]
     for by, key, old, new in zip(chosen, keys, before(keys), after(keys), strict=True):
         _, name, index, command = by

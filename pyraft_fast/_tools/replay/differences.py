@@ -1,4 +1,10 @@
-"""Packs values for transfer between processes, compares them, and formats the differences.
+"""Shows where two values differ, although they live in different processes.
+
+Each side *packs* its value as [type code, plain form], the way a snapshot stores it. A value that
+cannot be packed travels as text. Printing two large values would hide a small difference, so we
+descend to the first element that differs, and the report shows only that:
+
+    key cart['items'][3]: 250 -> 275
 
 Control characters in user data are escaped, so they cannot affect the terminal.
 """
@@ -28,7 +34,9 @@ SHUFFLED_MAX: Final = 20  # lists up to this length are shown whole if only the 
 TEXT: Final = -1  # an extra type code, for display text
 Packed: TypeAlias = bytes
 Item: TypeAlias = tuple[Any, int, Any, int | None]  # as a snapshot has them
-PlainBytes: TypeAlias = Collection[tuple[str, str]]  # machine fields that hold raw bytes
+# The fields of machines that hold raw bytes instead of msgpack, as (store, key). A key of "" stands
+# for all items of the store.
+PlainBytes: TypeAlias = Collection[tuple[str, str]]
 Held: TypeAlias = Sequence[Any]  # a key's packed value, and its deadline in ms or None
 
 
@@ -41,7 +49,7 @@ class ValueChange(NamedTuple):
 
 
 class _Description(str):
-    """Text about a value, not the value itself."""
+    """Text that stands in for a value, such as "nothing". It is shown without quotes."""
 
     __slots__ = ()
 
@@ -135,7 +143,7 @@ def answers_apart(before: Packed, after: Packed) -> Iterator[ValueChange]:
 def keys_apart(
     key: Any, before: Held, after: Held, plain_bytes: PlainBytes = ()
 ) -> Iterator[ValueChange]:
-    """The differences in a key's value and deadline. See also `Shape.plain_bytes`."""
+    """Yield the difference in a key's value and that in its deadline, where there is one."""
     name = shown_key(key)
     if before[0] != after[0]:
         where, *texts = difference(before[0], after[0], is_packed(key, plain_bytes))
@@ -155,7 +163,10 @@ def _time(deadline_ms: int | None) -> str:
 
 
 def difference(before: Packed, after: Packed, is_packed: bool = False) -> tuple[str, str, str]:
-    """The path to the first difference, such as `['a'][3]`, and both values at that path."""
+    """The path to the first difference, such as `['a'][3]`, and both values at that path.
+
+    `is_packed` says that the values are a machine's, whose bytes must be decoded as msgpack first.
+    """
     where = ""
     old, new = _unpacked(before, is_packed), _unpacked(after, is_packed)
     while (step := next(_apart(old, new), None)) is not None:
@@ -163,6 +174,8 @@ def difference(before: Packed, after: Packed, is_packed: bool = False) -> tuple[
             break
         name, old, new = step
         where += f"[{name!r}]"
+
+    # Long strings are cut off when shown, so skip the beginning that they share.
     if type(old) is type(new) is str and max(len(old), len(new)) > TEXT_MAX:
         pairs = enumerate(zip(old, new, strict=False))
         at = next((at for at, (pair, other) in pairs if pair != other), min(len(old), len(new)))
@@ -188,7 +201,10 @@ def _is_shuffled(old: Any, new: Any) -> bool:
 
 
 def _apart(old: Any, new: Any) -> Iterator[tuple[Any, Any, Any]]:
-    """The differing elements of two containers of the same type."""
+    """Yield (key or position, old, new) for each element in which two containers differ.
+
+    Yields nothing for scalars, or for values of different types.
+    """
     if type(old) is not type(new):
         return
     if isinstance(old, RedisSet):
@@ -202,6 +218,7 @@ def _apart(old: Any, new: Any) -> Iterator[tuple[Any, Any, Any]]:
         pairs = ((place, first, other) for place, (first, other) in enumerate(both))
     else:
         return
+
     for name, pair, other in pairs:
         if type(pair) is not type(other) or pair != other:
             yield name, pair, other

@@ -1,4 +1,17 @@
-"""What deploying a program would do, found by migrating a backup inside that program."""
+"""Predicts what deploying a program would do, for `pyraft-fast versions`.
+
+A migration may fail on one odd item, and an edited handler is refused while old and new nodes run
+side by side, during the *rollout*. Operators want to know that beforehand. So the new program loads
+a backup of the cluster, and we run its real migrations on that copy.
+
+For handlers, we compare the versions that the cluster has *agreed* on in its log with those that
+the new program *offers*. For machines, the terms are those of `machines._versions`:
+
+    lineage   all versions of one machine that the program has
+    release   one of these versions; `lineage.newest` is the one to be deployed
+    entry     the cluster's record of the machine in its *catalog*: version, schema, removed fields
+    to fill   to store a new field's default in the items that were written without it
+"""
 
 from __future__ import annotations
 
@@ -24,7 +37,11 @@ DEFINITIONS_SHOWN: Final = 10
 
 
 class HandlerRollout(NamedTuple):
-    """What a backup does not tell about a rollout. The mappings have a handler's name as key."""
+    """Facts about a rollout that the backup lacks. The mappings have a handler's name as key.
+
+    `running` and `planned` describe the definitions that each handler uses, in the cluster's
+    program and in the new one. With them, a message can name the function that was edited.
+    """
 
     is_single_node: bool = False
     running: Mapping[str, Definitions] = {}  # empty if the node runs a release before 0.10
@@ -45,7 +62,10 @@ class HandlerRollout(NamedTuple):
 def forecast(
     store: Store, machines: Registry, offers: Offers, rollout: HandlerRollout | None = None
 ) -> dict[str, list[str]]:
-    """The `changes`, `warnings`, and what is `refused`. `store` holds the backup and is changed."""
+    """Return lines for the operator, under the keys "changes", "warnings" and "refused".
+
+    `store` holds the backup, and is migrated in place.
+    """
     changes, warnings, unavailable = _handlers(store, machines, offers, rollout or HandlerRollout())
     refused: list[str] = []
     level = max(store.level, LEVEL_MIN)
@@ -128,6 +148,7 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
 
 
 def _unfilled(lineage: Lineage) -> Iterator[str]:
+    """Warn of each field whose old items the running release has not finished filling."""
     entry = lineage.entry
     for name in sorted(entry.schema.keys() & {*lineage.newest.with_defaults} - {*entry.complete}):
         if f"{OPTIONAL}':" in repr(entry.schema[name]) and lineage.holds(name, entry.schema):
@@ -138,7 +159,11 @@ def _unfilled(lineage: Lineage) -> Iterator[str]:
 
 
 def _unreadable(lineage: Lineage) -> Iterator[str]:
-    """Types do not tell everything: a field with `compare=False` may merge two keys."""
+    """Decode the stored values with the new classes, and warn of each field in which some fail.
+
+    Comparing schemas does not find everything. For example, if a key's dataclass gets a field with
+    `compare=False`, two stored keys may become equal.
+    """
     release = lineage.newest
     for field, form in release.shape.value_forms.items():
         view, problems = release.part_of(field), []
@@ -147,14 +172,19 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
             try:
                 if (stored := view.raw(name)) is not None:
                     value = form.fetch(stored, notes := noting())
-                    if notes.lacks_default:  # it could not be filled, as with `note: str = None`
+
+                    # Filling has skipped this item. Encoding it raises the reason, such as a
+                    # default that does not fit its type: `note: str = None`.
+                    if notes.lacks_default:
                         form.keep(value)
             except Exception as error:
                 problems.append(f"{name!r:.100}: {error}")
+
         if field in release.tables and (table := release.tables[field]).spellings is not None:
             with suppress(TypeError, ValueError):  # such as a NaN of an earlier release
                 keys = Counter(table.names.canonical(table.key_of(name)) for name in names)
                 problems += [f"{key:.100}: several keys equal it" for key in keys if keys[key] > 1]
+
         if problems:
             yield (
                 f"this program cannot use {len(problems):,} of the values in {lineage.name}."
@@ -163,6 +193,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
 
 
 def _duplicates(lineage: Lineage) -> Iterator[str]:
+    """Warn of each unique index that the stored items violate already."""
     machine, transaction = lineage.newest.machine, lineage.transaction
     for name in (name for name, index in lineage.newest.shape.indexes.items() if index.unique):
         transaction.begin(name, True, False)
@@ -231,6 +262,7 @@ def _explain(
 
 
 def _migration(lineage: Lineage) -> Iterator[str]:
+    """Describe the migration that a machine is about to complete, one line for each step."""
     new, old = lineage.next or lineage.newest, lineage.releases.get(lineage.version)
     yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
     for name, step in new.shape.steps.items():

@@ -2,6 +2,10 @@
 
 It never writes. It accepts the files of a node that was killed or is still running, and copies made
 while it ran. If the log ends early or has a gap, it reports why.
+
+The log is a series of files, or *segments*. Each holds *write groups*: the entries of one write to
+disk, with the commit index at that time. The files are only appended to, so they also hold entries
+that a later leader has replaced. `NodeHistory.entries` filters those out.
 """
 
 from __future__ import annotations
@@ -37,7 +41,10 @@ BEGINNING: Final = StartingPoint("", 0)
 
 
 class _PinningDisk(OsDisk):
-    """Keeps files open, because a running node may delete them at any time."""
+    """A view of a folder with only the given files, which it opens at once and keeps open.
+
+    A running node may delete old logs and snapshots at any time, but an open file stays readable.
+    """
 
     def __init__(self, folder: str, shown: Sequence[str]) -> None:
         self._shown = shown
@@ -60,15 +67,25 @@ class _PinningDisk(OsDisk):
 
 
 class History(ABC):
-    """Snapshots, and the log that leads on from them."""
+    """Snapshots, and the log that leads on from them, in a node's folder or in an archive.
+
+    `entries` reports on its progress through attributes, so only one pass may run at a time.
+    """
 
     nid: str
     first: int  # the index of the oldest entry; 0 if there is none
 
     def __init__(self) -> None:
         self.warnings: list[str] = []  # what could not be read
-        self.ended = ""  # why the log ended early; set while it is read
-        self.uncommitted = 0  # last entries that may not be committed; set before they are read
+
+        # Why the log could not be read on, or "". While `entries` yields the first record after a
+        # gap, this is the cause of the gap. Once it has finished, this is why the log ended early.
+        self.ended = ""
+
+        # How many entries at the end are not known to be committed. It is 0 until `entries` is
+        # about to yield the first of them.
+        self.uncommitted = 0
+
         self.snapshots: list[StartingPoint] = []  # oldest first
         self.metas: dict[int, Meta] = {}  # their headers, by index
         self.members = Members(0, (), ())
@@ -85,7 +102,7 @@ class History(ABC):
         return next(known, "127.0.0.1:5010")
 
     def places(self) -> list[StartingPoint]:
-        """The states that the log reaches back to, oldest first."""
+        """Return the states from which the log leads on, oldest first."""
         known = [BEGINNING, *self.snapshots]
         return [place for place in known if 0 < self.first <= place.index + 1]
 
@@ -95,7 +112,10 @@ class History(ABC):
 
     @abstractmethod
     def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
-        """The recorded outcomes of those entries, up to `last` at least, sorted by index."""
+        """Yield the recorded outcomes after index `behind`, in order, up to `last` at least.
+
+        An outcome is the digest of what handlers and scripts did when the entry first ran.
+        """
 
 
 class NodeHistory(History):
@@ -116,9 +136,12 @@ class NodeHistory(History):
                 f"no log file in {folder} has an intact header. To restore the data of a snapshot, "
                 "name that file in place of the folder"
             )
-        # In this order, because the node may still be writing.
+
+        # Read how far the newest file was synced before we read the file. In the other order, a
+        # running node could sync more in between, and our copy would seem to have lost its end.
         self._synced = synced_offset(folder, self._segments[-1].head)
         self._newest = self._read(self._segments[-1])
+
         incarnation = self._segments[-1].head.identity.incarnation
         self._outcomes = OutcomeFiles(os.path.abspath(folder), self.nid, incarnation)
         self._has_lost_end = folder in files and self._lacks_newest(folder, shown)
@@ -127,6 +150,7 @@ class NodeHistory(History):
                 self._take(names.joined(folder, name.name))
             except DamagedFile as error:
                 self.warnings.append(str(error))
+
         first = next(self.entries(0), None)
         self.first = 0 if first is None else header(first).index
         if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
@@ -145,12 +169,20 @@ class NodeHistory(History):
         return names.segments(os.listdir(folder), self.nid) == listed
 
     def _take(self, path: str) -> None:
+        """Verify a snapshot, and add it unless it belongs to another cluster than the log."""
         meta: Meta = verify_snapshot(path, self.disk)
         if meta.cluster == self._segments[0].head.identity.cluster:
             self._add(self.disk.lasting(path), meta)
 
     def entries(self, behind: int) -> Iterator[bytes]:
-        """Entries are held back until they are committed, since later ones may replace them."""
+        """Yield the records after index `behind`, without those that were replaced.
+
+            first write     entries 7, 8, 9    commit index 7    yield 7
+            second write    another entry 8    commit index 8    drop 8 and 9, yield the new 8
+
+        So an entry waits until a commit index covers it. Those that still wait at the end of the
+        log are yielded last, with `uncommitted` set.
+        """
         self.uncommitted = 0
         waiting: deque[tuple[int, bytes]] = deque()
         for commit, records in self._written():
@@ -163,13 +195,18 @@ class NodeHistory(History):
                     self.ended = ""  # any damage lies before the entries that are wanted
             while waiting and waiting[0][0] <= commit:
                 yield waiting.popleft()[1]
-                self.ended = ""  # callers see the cause of a gap first
+                self.ended = ""  # only now, when the caller has seen it with the record
+
         self.uncommitted = len(waiting)
         for _, record in waiting:
             yield record
 
     def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
-        """An entry has two records if a replay has changed it. The later one stays behind."""
+        """Yield the outcomes after index `behind`, sorted by index.
+
+        An entry has two records if a restart has accepted another outcome for it. The sort is
+        stable, so the newer record comes last, and wins.
+        """
         with contextlib.suppress(OSError):  # the entries then count as unchecked
             yield from sorted(self._outcomes.read(behind), key=lambda record: record.index)
 
@@ -187,6 +224,7 @@ class NodeHistory(History):
                 yield 0, [(0, b"")]
             sequence = segment.head.sequence + 1
             yield from self._groups(segment)
+
         if self._has_lost_end and not self.ended:
             self.ended = (
                 f"the log files after {self._segments[-1].path} are missing or damaged, or were "
@@ -194,7 +232,7 @@ class NodeHistory(History):
             )
 
     def _groups(self, segment: Segment) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
-        """The same for one segment. Sets `ended` if it cannot be read to its end."""
+        """Yield one segment's write groups. Sets `ended` if it cannot be read to its end."""
         data = self._newest if segment is self._segments[-1] else self._read(segment)
         size, offset = len(data), segment.begin
         data = data.ljust(segment.head.size_bytes, b"\0")
@@ -205,6 +243,7 @@ class NodeHistory(History):
             ]
             yield group.state.commit, records
             offset = group.end
+
         if size < len(data):
             self.ended = f"{segment.path} is cut off after {size} of {len(data)} bytes"
         elif segment is self._segments[-1] and offset < self._synced:

@@ -2,6 +2,9 @@
 
 Handlers see the node as they would while it applies its log: data, time, random numbers and
 deadlines all come from the entries. The node has no threads, ports or files.
+
+This is the child's end of the pipe, and `program.ReplayProgram` is the other. A query such as
+["run", start, 207] calls `Player.answer_run`. Queries about the data refer to the latest replay.
 """
 
 from __future__ import annotations
@@ -72,7 +75,7 @@ class _ReplayApplier(Applier):
         return sorted(self._versions.accepted.keys() & self._versions.used.keys())
 
     def surely_edited(self) -> list[str]:
-        """The same, without handlers that differ only in source that they may not depend on."""
+        """Those of `changed` that differ in code that they name, and so certainly depend on."""
         return [key for key in self.changed() if key in self._versions.surely_edited]
 
     def superseded(self) -> list[str]:
@@ -130,7 +133,7 @@ class Player(Engine):
             os._exit(1)
 
     def answer_run(self, place: list[Any], until: int) -> None:
-        """Run the log from a place up to entry `until`."""
+        """Load a `StartingPoint`, replay up to and including entry `until`, and send a summary."""
         self._send(self._play(place, until, RunningDigest(OFF, self._host.store)))
 
     def answer_save(self, path: str) -> None:
@@ -163,7 +166,7 @@ class Player(Engine):
         self._send([trace.seen, trace.writers()])
 
     def answer_forecast(self, path: str, report: dict[str, Any]) -> None:
-        """What this program would do to the data of a backup. `report` is from RAFT.VERSIONS."""
+        """Load a backup, and send the `forecast` for it. `report` is the reply to RAFT.VERSIONS."""
         host: Any = self._host
         for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
             continue
@@ -191,6 +194,10 @@ class Player(Engine):
         self.line.send_bytes(packb(answer))
 
     def _play(self, place: list[Any], until: int, running_digest: RunningDigest) -> dict[str, Any]:
+        """Load a starting point, and apply the log up to entry `until`, a gap or its end.
+
+        The applier passes commands through `running_digest`, which lets a `Tracer` observe them.
+        """
         applier = self._set_up(running_digest)
         path, index = place
         if path:
@@ -198,10 +205,12 @@ class Player(Engine):
                 continue
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
+
         check = ReplayCheck(self._host.store.outcome, self.past.outcomes(index, until))
         applier.check_with(check)
         repairs: list[int] = []
         self._host.store.databases.repairs.on_entry = lambda _: repairs.append(applier.index)
+
         gap, goes_on = "", False
         for record in self.past.entries(index):
             at = header(record).index
@@ -212,6 +221,7 @@ class Player(Engine):
                 gap = f"entries {applier.index + 1} to {at - 1} are not in any file"
                 break
             applier.record(record)
+
         return {
             "index": applier.index,
             "commands": applier.commands_total - applier.ours,
@@ -235,6 +245,8 @@ class Player(Engine):
         host.store.clear()
         loop = asyncio.new_event_loop()
         service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
+
+        # A node would stop at a handler whose code has changed. Here it must run, and be reported.
         service.shard.versions.accepts_changes = True
         service.shard.versions.refresh()
         applier = _ReplayApplier(service, running_digest)

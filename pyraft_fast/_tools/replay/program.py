@@ -1,7 +1,10 @@
-"""A child process that runs a program up to the start of its node, and then becomes a player.
+"""Runs a user's program in a child process, where its node becomes a `Player`.
 
-Forking is safe because this process has neither threads nor a node. The program's output is kept,
-and shown if it exits too early.
+The only way to get a program's handlers is to run it. A process of its own lets two versions of the
+same modules run side by side, and lets us kill a program that hangs.
+
+We fork, so the child inherits the `History` with its open files. That is safe because this process
+has neither threads nor a node. The program's output is kept, and shown if it exits too early.
 """
 
 from __future__ import annotations
@@ -43,8 +46,10 @@ WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
 class ReplayProgram:
-    """A program that replays `past`. `line` is its file, its package or `-m module`, followed by
-    its flags, or else `module:node`.
+    """The tool's handle on a child process that replays `past`.
+
+    `line` is a file, a package or `-m module`, followed by the program's flags, or else
+    `module:node`. `past` is None if no log will be replayed, as in a forecast.
 
     Use it as a context manager, which ends the process. Raises ConfigError if the program never
     starts a node.
@@ -59,6 +64,7 @@ class ReplayProgram:
         os.mkdir(data)
         nid, addr = ("1", "127.0.0.1:5010") if past is None else (past.nid, past.addr)
         identity = ["-i", nid, "-a", addr, "--dir", data]
+
         self._is_ready = False
         self._status: int | None = None  # exit status, once the process has ended
         self._line, theirs = Pipe()
@@ -131,11 +137,14 @@ class ReplayProgram:
         return {(title, name) for title, name in self.value()}
 
     def _ended(self) -> ConfigError:
+        """Wait for a child that has closed its pipe, and return an error that says how it ended."""
         if self._status is None:
             self._status = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
         code = self._status
         how = f"was ended by signal {-code}" if code < 0 else f"ended with status {code}"
         when = "while it ran the log" if self._is_ready else "before it started a node"
+
+        # Status 2 is how argparse exits when a required flag is missing.
         hint = FLAGS_HINT if code == 2 and not self._is_ready else ""
         return ConfigError(f"{self.name} {how} {when}{hint}{self._tail()}")
 

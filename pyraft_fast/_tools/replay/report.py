@@ -1,4 +1,8 @@
-"""Formats the result: a summary, followed by the differences for each command name."""
+"""Formats the result of `pyraft-fast replay` for the terminal.
+
+The report has a summary, examples for each command name, and a list of what was not compared. That
+list keeps "Nothing differs" from promising more than the files could show.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
     entries = f"entries {verdict.place.index + 1} to {last} ({commands})"
     way = f"with {before} and with {program}" if before else f"with {program}, up to a snapshot"
     yield f"{_outcome(verdict)}: {entries} were run {way}."
+
     for name, count in summary["missing"].items():
         yield (
             f"{program} has no handler {name!r} when it starts its node, and the log needs it "
@@ -35,6 +40,7 @@ def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
     if summary["failures"] and not before:
         failures = ", ".join(f"{name} ({count:,})" for name, count in summary["failures"].items())
         yield f"Handlers raised exceptions, as they may have done then: {failures}."
+
     yield from _rows(verdict.commands, _runs_line)
     if verdict.commands and verdict.keys:
         yield ""
@@ -42,6 +48,7 @@ def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
     yield from _rows(verdict.keys, _keys_line)
     if verdict.keys_total > KEYS_MAX:
         yield f"Of {verdict.keys_total:,} keys that differ, {KEYS_MAX:,} were traced."
+
     left_out = [*_left_out(verdict), *warnings]
     if left_out:
         yield ""
@@ -50,6 +57,7 @@ def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
 
 
 def _left_out(verdict: Verdict) -> Iterator[str]:
+    """Yield each thing that the replay could not compare, with the reason."""
     summary = verdict.summary
     if verdict.place.index:
         yield f"entries 1 to {verdict.place.index}: the files no longer hold all of them"
@@ -93,6 +101,7 @@ def _keys_line(name: str, row: CommandDifferences) -> str:
 def _rows(
     rows: Mapping[str, CommandDifferences], title: Callable[[str, CommandDifferences], str]
 ) -> Iterator[str]:
+    """Yield a title and examples for each command name, beginning with the most differences."""
     ordered = sorted(rows.items(), key=lambda row: -row[1].count)
     for name, row in ordered[:NAMES_SHOWN]:
         yield ""
@@ -102,6 +111,8 @@ def _rows(
                 yield f"  entry {example.index}: {example.command}"
             for what, old, new in example.changes:
                 yield f"    {what}: {old} -> {new}"
+
+            # The first pass found a difference here, but the second did not.
             if not example.changes:
                 yield f"    {BREAKS_RULES}"
     if len(ordered) > NAMES_SHOWN:

@@ -1,7 +1,8 @@
-"""Finds the keys in which two states differ, by comparing blocks of 64-bit checksums ("words").
+"""Finds the keys in which two states differ, without bringing both into one process.
 
-A key's word covers its type, value and deadline as a snapshot stores them. Both states arrive in
-nearly the same order. An unmatched key is kept only until it turns up on the other side, so memory
+Each side lists its keys with a checksum of their type, value and deadline, as a snapshot stores
+them. The lists come in blocks, and in nearly the same order, so equal blocks are skipped without
+being unpacked. An unmatched key is kept only until it turns up on the other side. Memory therefore
 grows with the differences and not with the data.
 """
 
@@ -28,7 +29,7 @@ def word_of(data: bytes) -> int:
 
 
 def words_of(store: Store) -> Iterator[Word]:
-    """The word of every key in a store."""
+    """Yield each key of a live store with its checksum: first database 0, then all the rest."""
     items = store.dump_items()
     for key, value in items.data.items():
         try:
@@ -41,13 +42,13 @@ def words_of(store: Store) -> Iterator[Word]:
 
 
 def words_in(path: str) -> Iterator[Word]:
-    """The word of every key in a snapshot. Raises StorageError or DamagedFile."""
+    """Yield each key of a snapshot with its checksum. Raises StorageError or DamagedFile."""
     for key, code, plain, deadline_ms in by_database(read_items(path)):
         yield key, word_of(packb([code, plain, deadline_ms]))
 
 
 def blocks(words: Iterable[Word], keys: int = BLOCK_KEYS) -> Iterator[bytes]:
-    """Pack words into blocks that can be sent and compared without unpacking."""
+    """Pack keys and checksums into blocks that can be sent and compared without unpacking."""
     block: list[Any] = []
     for word in words:
         block += word
@@ -58,7 +59,7 @@ def blocks(words: Iterable[Word], keys: int = BLOCK_KEYS) -> Iterator[bytes]:
 
 
 def differing(before: Iterable[bytes], after: Iterable[bytes]) -> list[Any]:
-    """The keys that differ between two states."""
+    """Return the keys that have different checksums, or that only one of the states has."""
     old: dict[Any, int] = {}
     new: dict[Any, int] = {}
     for first, other in zip_longest(before, after, fillvalue=packb([])):
@@ -69,6 +70,7 @@ def differing(before: Iterable[bytes], after: Iterable[bytes]) -> list[Any]:
 
 
 def _settle(block: bytes, mine: dict[Any, int], theirs: dict[Any, int]) -> None:
+    """Cancel a block's keys against the other side's unmatched ones, and add the rest to `mine`."""
     words = unpackb(block)
     for key, word in zip(words[::2], words[1::2], strict=True):
         key = hashable(key)

@@ -1,6 +1,8 @@
 """Tracks the keys that one command touches, across all databases.
 
-Machines keep their state in named databases, and one command can change several machines.
+Each database has a tracker that notes the keys used between its `begin` and `end`. One tracker is
+not enough here: machines keep their state in named databases, and a command can change several of
+them, or create one. This module starts and stops all trackers together, and merges their notes.
 """
 
 from __future__ import annotations
@@ -25,9 +27,10 @@ UNCHANGED: Final = _nothing()
 
 
 class KeyRecorder:
-    """Tracks all databases while a command at `target` runs.
+    """Tracks all databases while a command runs. `target` selects the command's own database.
 
-    Keys outside database 0 are reported as (number or name, key).
+    Call `begin` before each run, and either `digest` or `keys` after it. Keys outside database 0
+    are reported as (number or name, key).
     """
 
     def __init__(self, main: Store, target: int) -> None:
@@ -57,7 +60,7 @@ class KeyRecorder:
         return new
 
     def _entered(self) -> list[Store]:
-        """The databases that this command created. It wrote everything in them."""
+        """Return the databases that the command created. All their keys count as changed."""
         return [] if self._count == len(self._databases) else self._look_up()
 
     def digest(self, name: str) -> int:
@@ -73,9 +76,10 @@ class KeyRecorder:
         return total
 
     def keys(self) -> tuple[Keys, Keys] | None:
-        """Finish tracking. Returns the changed keys in order, and those that were only fetched.
+        """Finish tracking. Return the changed keys in order, and those that were only *fetched*.
 
-        Returns None if the command touched more keys than can be tracked.
+        A fetched key holds a container that the command got, and whose digest has not changed.
+        Returns None if the command cleared a database, or touched more keys than can be tracked.
         """
         changed: Keys = []
         fetched: Keys = []
@@ -91,6 +95,7 @@ class KeyRecorder:
             fetched += ((number, key) for key in touched[1]) if number else touched[1]
         for store in self._entered():
             changed += ((store.number, key) for key in store.data)
-            # Another node may have had this store already, and its tracker has given up.
+            # Apply the tracker's limit here too. The node that we are compared with may have had
+            # this database already, and both must give the same answer.
             is_known = is_known and len(store.data) <= thresholds.digested_keys_max
         return (changed, fetched) if is_known else None

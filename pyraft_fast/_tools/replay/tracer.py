@@ -1,7 +1,10 @@
 """Records the effect of each command during a replay.
 
-A `Tracer` replaces the node's running digest (`_server.digests.running_digest`). It uses the
-same notes of touched keys, but covers every command and also sees the replies.
+A node's applier lets its `RunningDigest` wrap commands, to hash their changes. A `Tracer` takes
+that place, and has an observer wrap them instead. So the applier needs no code for tracing.
+
+There is an observer for each pass of `comparison`. `Words` reduces every command to checksums,
+which show where two programs differ. `Trace` then records just those places in full.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ class CommandObserver(Protocol):
 
 
 class Tracer(RunningDigest):
-    """Passes every command to a watcher."""
+    """A stand-in for the running digest, which lets `watcher` wrap every command."""
 
     def __init__(self, store: Store, watcher: CommandObserver) -> None:
         super().__init__(ALL, store)
@@ -54,7 +57,11 @@ class Tracer(RunningDigest):
 
 
 class Words:
-    """Sends three 64-bit words per command: its name's number, its reply and its changes."""
+    """Sends three 64-bit numbers for each command that runs, in blocks.
+
+    They are a number for its name, a checksum of its reply, and a digest of its changes. Names are
+    numbered in order of appearance.
+    """
 
     def __init__(self, store: Store, send: Callable[[bytes], None]) -> None:
         self._store = store
@@ -93,7 +100,10 @@ class Words:
 
 
 class Trace:
-    """Records selected commands in full, and the last writer of selected keys."""
+    """Records selected commands in full, and the last writer of selected keys.
+
+    `numbers` selects commands by their position in the replay, counted from 0.
+    """
 
     def __init__(self, store: Store, numbers: Iterable[int], keys: Iterable[Any]) -> None:
         self.seen: dict[int, list[Any]] = {}  # index, command, answer, [key, is changed, held]
@@ -140,7 +150,11 @@ class Trace:
                 known.update((key, by) for key in mine)
 
     def writers(self) -> list[list[Any]]:
-        """[key, name, index, command] for each key's likely last writer; name is "" if none."""
+        """Return [key, command name, index, command line] for each key's likely last writer.
+
+        If no command is known to have changed a key, we take the last one whose keys could not be
+        tracked, or else the last that mentioned it. Failing that too, the name is "".
+        """
         found = []
         for key in self._keys:
             by = self._wrote.get(key) or self._wrote_all or self._named.get(name_of(key)) or NOBODY
