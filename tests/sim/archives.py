@@ -91,11 +91,11 @@ class Archive:
 
     def _restore(self, folder: str, index: int, machine: Any) -> dict[Any, Any]:
         self.simulation.diverging.once = []
-        past = open_history(folder, None)
-        moment = find_moment(past, index + 1, NEVER)
+        history = open_history(folder, None)
+        moment = find_moment(history, index + 1, NEVER)
         host = machine.make_host()[0]
         player = Player(host, host.settings)
-        host.engine, player.past = player, past
+        host.engine, player.history = player, history
         try:
             summary = player._play(moment.start, moment.last, RunningDigest(OFF, host.store))
         finally:

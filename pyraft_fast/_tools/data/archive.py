@@ -155,21 +155,21 @@ class ArchiveHistory(History):
                 self.warnings.append(str(error))
         self.nid = next((member.nid for member in self.members.members), "1")
 
-    def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
+    def outcomes(self, after: int, last: int) -> Iterator[OutcomeRecord]:
         for file in Archive(self._folder).entries:
-            if file.last > behind and file.first <= last:
+            if file.last > after and file.first <= last:
                 with contextlib.suppress(StorageError):  # `entries` reports the damage
-                    yield from (record for record in file.outcomes() if record.index > behind)
-                    behind = file.last
+                    yield from (record for record in file.outcomes() if record.index > after)
+                    after = file.last
 
-    def entries(self, behind: int) -> Iterator[bytes]:
-        self.ended = ""
+    def entries(self, after: int) -> Iterator[bytes]:
+        self.read_error = ""
         for file in Archive(self._folder).entries:
             try:
-                for record in file.read() if file.last > behind else ():
-                    if (index := header(record).index) > behind:
+                for record in file.read() if file.last > after else ():
+                    if (index := header(record).index) > after:
                         yield record
-                        behind, self.ended = index, ""  # callers see the cause of a gap first
+                        after, self.read_error = index, ""  # callers see the cause of a gap first
             except StorageError as error:  # an overlapping file may have the same entries
-                self.ended = str(error)
-                self.warnings.append(self.ended)
+                self.read_error = str(error)
+                self.warnings.append(self.read_error)

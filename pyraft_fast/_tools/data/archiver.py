@@ -66,7 +66,7 @@ POLL_SECONDS: Final = 0.5
 TIDY_SECONDS: Final = 20.0
 FULL_SECONDS: Final = 2.0  # between tries on a full disk
 FULL_ADVICE: Final = "Free some space, or start this command again with a shorter --keep"
-SHORTER: Final = (
+SHORTER_LOG: Final = (
     "its log ends at entry {}. If that lasts, it has lost entries: keep this archive, and start "
     "this command again with a new folder"
 )
@@ -296,7 +296,7 @@ class Archiver:
         elif commit > last:
             self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
         elif commit < last:
-            self._wait_for("the cluster", SHORTER.format(commit))
+            self._wait_for("the cluster", SHORTER_LOG.format(commit))
             return
         if self.last >= commit and self.is_restorable() and self._snapshot_index >= self._gap_index:
             self.current_at = time.monotonic()

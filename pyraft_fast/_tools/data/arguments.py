@@ -30,8 +30,8 @@ from pyraft_fast.machines._values.value_type import PREPARED
 class Arguments:
     """Formats one history's commands. The first call to a machine makes it read the whole log."""
 
-    def __init__(self, past: History) -> None:
-        self._past = past
+    def __init__(self, history: History) -> None:
+        self._past = history
 
     @cached_property
     def _secrets(self) -> set[str]:
@@ -42,9 +42,9 @@ class Arguments:
         entries: list[Any] = []
 
         # Read only the catalog, from the oldest and the newest snapshot.
-        for place in self._past.snapshots[:1] + self._past.snapshots[1:][-1:]:
+        for start in self._past.snapshots[:1] + self._past.snapshots[1:][-1:]:
             with suppress(StorageError):  # the listing reports damage
-                store = read_stores(place.path, lambda _: False)
+                store = read_stores(start.path, lambda _: False)
                 entries += store.databases.enter(MACHINES).data.values()
 
         # The fifth word of a migration's command may be a new catalog entry.

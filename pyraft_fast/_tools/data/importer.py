@@ -28,7 +28,7 @@ from pyraft_fast._tools.data.connection_flags import (
 from pyraft_fast._tools.data.deadlines import clock_warning
 from pyraft_fast._tools.data.files import copy_file
 from pyraft_fast._tools.data.outages import Outages
-from pyraft_fast._tools.data.rounds import Copier, Count, UncopiedKeys
+from pyraft_fast._tools.data.rounds import Copier, RoundTotals, UncopiedKeys
 from pyraft_fast._tools.data.source import PASSWORD_VARIABLE, ImportSource, is_url, read_url
 from pyraft_fast._tools.data.target import ImportTarget
 from pyraft_fast.errors import ConfigError
@@ -128,7 +128,7 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-class Switch:
+class Cutover:
     """Handles Ctrl-C: the first requests a final round, and the second exits at once."""
 
     def __init__(self) -> None:
@@ -163,13 +163,13 @@ def _copy_server(
     if not args.follow:
         return removed
 
-    switch = Switch()
+    cutover = Cutover()
     progress.print_line("Press Ctrl-C when nothing writes to the source any more.", is_needed=True)
     seconds = PAUSE_SECONDS
     is_last = False
     while not is_last:
-        switch.wait(max(PAUSE_SECONDS, seconds))
-        is_last = switch.is_asked  # the final round must start after Ctrl-C to see every write
+        cutover.wait(max(PAUSE_SECONDS, seconds))
+        is_last = cutover.is_asked  # the final round must start after Ctrl-C to see every write
         count, seconds = _round(copier, progress, True)
         removed += count.removed
     return removed
@@ -196,7 +196,7 @@ def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: Progres
     return len(others.absent)
 
 
-def _round(copier: Copier, progress: ProgressLine, follows: bool) -> tuple[Count, float]:
+def _round(copier: Copier, progress: ProgressLine, follows: bool) -> tuple[RoundTotals, float]:
     """Run one round and print its totals. Return them, and the seconds that it took."""
     began = time.monotonic()
     count = copier.round()

@@ -22,7 +22,7 @@ from pyraft_fast.errors import StorageError
 TRUSTED_SECONDS: Final = 3600.0  # after which a file is read again, even if it looks the same
 
 
-class _SharingDisk(OsDisk):
+class _YieldingDisk(OsDisk):
     """Calls `meanwhile` before each read."""
 
     def __init__(self, meanwhile: Callable[[], None]) -> None:
@@ -78,7 +78,7 @@ class Inspector:
             self._verdicts[key] = ""
             try:
                 if isinstance(file, BackupFile):
-                    verify_snapshot(file.path, _SharingDisk(self._meanwhile))
+                    verify_snapshot(file.path, _YieldingDisk(self._meanwhile))
                 else:
                     self._meanwhile()
                     deque(file.read(), 0)

@@ -60,10 +60,10 @@ snapshot that a restore needs; 2 invalid flags.
 def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int:
     """Run the command and return its exit status. `put_out("")` flushes the output."""
     args = _parser().parse_args(argv)
-    past = timeline.open_history(args.folder, args.nid)
+    history = timeline.open_history(args.folder, args.nid)
     # `Arguments` reads the log while we are in the middle of it, so it needs a history of its own.
     arguments = Arguments(timeline.open_history(args.folder, args.nid))
-    for entry in _effective(past, args.since):
+    for entry in _effective(history, args.since):
         for target, logged in decode_record(entry.record):
             for place, words in _unwrapped(target, logged):
                 texts = _texts(place, words, arguments)
@@ -71,31 +71,31 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
                     put_out((_as_json if args.json else _as_text)(entry, place, texts) + "\n")
     put_out("")
 
-    found = [*past.warnings, past.ended]
-    if isinstance(past, ArchiveHistory) and not args.since:
-        found += timeline.verify_archive(past)
+    found = [*history.warnings, history.read_error]
+    if isinstance(history, ArchiveHistory) and not args.since:
+        found += timeline.verify_archive(history)
     problems = list(dict.fromkeys(filter(None, found)))
     err.writelines(f"warning: {problem}\n" for problem in problems)
-    err.write(f"{args.folder}: for a restore, {timeline.reach(past)}\n")
+    err.write(f"{args.folder}: for a restore, {timeline.describe_reach(history)}\n")
     return int(bool(problems))
 
 
-def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
+def _effective(history: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
     """The entries with commands. A batch that was logged again is listed only the first time."""
     sessions = Sessions()
-    is_known = past.first == 1
+    is_known = history.first == 1
     void: set[bytes] = set()  # the ids of results without effect, on which later ones may build
     recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)  # that took effect
     spent: deque[bytes] = deque(maxlen=RECENT_RESULTS_MAX)  # states that are surely over
-    for entry in timeline.walk(past, timeline.surely_before(past, since_ms)):
+    for entry in timeline.walk(history, timeline.surely_before(history, since_ms)):
         head = entry.head
         if entry.gap:
-            past.warnings.append(entry.gap)
-            again = min((at for at in past.metas if at >= head.index - 1), default=0)
+            history.warnings.append(entry.gap)
+            again = min((at for at in history.metas if at >= head.index - 1), default=0)
             if again > head.index:  # a restore needs a snapshot after the gap
-                past.warnings.append(f"nor can entries {head.index} to {again - 1} be restored")
+                history.warnings.append(f"nor can entries {head.index} to {again - 1} be restored")
             is_known = False
-        if (meta := past.metas.get(head.index - 1)) is not None:
+        if (meta := history.metas.get(head.index - 1)) is not None:
             sessions.replace(meta.sessions)
             sessions.reject_removed(read_members(meta.membership).removed)
             is_known = True

@@ -52,9 +52,9 @@ class Outages:
                     groups = client.command("RAFT.GROUPS")
                 if [group["group"] for group in groups] != sorted(asked):
                     asked = [group["group"] for group in groups]
-                self._take(groups)
+                self._update(groups)
 
-    def _take(self, groups: list[dict[str, Any]]) -> None:
+    def _update(self, groups: list[dict[str, Any]]) -> None:
         """Remember which groups are down in a reply of RAFT.GROUPS, and warn of the new ones."""
         members = {group["group"]: group["addresses"] for group in groups if not group["is_up"]}
         down = {

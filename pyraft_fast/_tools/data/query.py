@@ -72,9 +72,11 @@ def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool 
     commands = [["AUTH", named.user, named.password]] if named.password else []
     commands.append([*words])
     try:
-        with contextlib.closing(ServerConnection(member, ANSWER_SECONDS, named.context)) as line:
-            line.send(b"".join(map(encode_command, commands)))
-            *login, reply = line.receive(len(commands))
+        with contextlib.closing(
+            ServerConnection(member, ANSWER_SECONDS, named.context)
+        ) as connection:
+            connection.send(b"".join(map(encode_command, commands)))
+            *login, reply = connection.receive(len(commands))
     except OSError as error:
         reason = getattr(error, "strerror", None) or error
         raise NoAnswer(f"no node answers at {member} ({reason})") from None

@@ -23,13 +23,13 @@ from pyraft_fast._tools.data.source import ImportSource
 from pyraft_fast._tools.data.target import FUNCTIONS, SCAN_COUNT, STAGING_SUFFIX, ImportTarget
 from pyraft_fast.errors import CommandError, Moved, ReplyError
 
-ASKED_MAX: Final = 500  # keys per pipeline
-ASKED_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
+PIPELINE_KEYS_MAX: Final = 500  # keys per pipeline
+PIPELINE_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
 RESENT_BYTES_MAX: Final = 4096  # larger values are not sent again just for a new deadline
 LIBRARY_NAME: Final = re.compile(rb"""#!.*?\sname=["']?(\w+)""", re.IGNORECASE)
 
 
-class Count(NamedTuple):
+class RoundTotals(NamedTuple):
     """The totals of one round."""
 
     keys: int
@@ -47,21 +47,21 @@ class UncopiedKeys(NamedTuple):
 class SentKeys:
     """The checksums and deadlines of one database's keys, as last sent."""
 
-    __slots__ = ("checks", "ends")
+    __slots__ = ("checksums", "deadlines")
 
     def __init__(self) -> None:
-        self.checks: dict[str, int] = {}
-        self.ends: dict[str, int] = {}  # epoch milliseconds on the source's clock
+        self.checksums: dict[str, int] = {}
+        self.deadlines: dict[str, int] = {}  # epoch milliseconds on the source's clock
 
     def take(self, key: str) -> tuple[int | None, int]:
         """Remove and return a key's checksum and deadline, or (None, 0) if it is unknown."""
-        return self.checks.pop(key, None), self.ends.pop(key, 0) if self.ends else 0
+        return self.checksums.pop(key, None), self.deadlines.pop(key, 0) if self.deadlines else 0
 
-    def record(self, key: str, check: int, end_ms: int) -> None:
+    def record(self, key: str, checksum: int, end_ms: int) -> None:
         """Record a key. `end_ms` is 0 if it has no deadline."""
-        self.checks[key] = check
+        self.checksums[key] = checksum
         if end_ms:
-            self.ends[key] = end_ms
+            self.deadlines[key] = end_ms
 
 
 class Copier:
@@ -81,10 +81,10 @@ class Copier:
         self._selected = 0
         self._functions = b""
         self._libraries: set[str] = set()  # their names
-        self._asked = ASKED_MAX // 10
+        self._pipeline_keys = PIPELINE_KEYS_MAX // 10
         self._sent = 0
 
-    def round(self) -> Count:
+    def round(self) -> RoundTotals:
         """Copy the source's current state. Raises RaftException."""
         databases = self._databases()
         self._target.check_databases(databases)
@@ -96,9 +96,9 @@ class Copier:
             # Each key that we find moves from `before` to `now`. Those left over may be deleted.
             before, now = self._seen.get(database, SentKeys()), SentKeys()
             for keys in self._keys():
-                fresh = [key for key in keys if key not in now.checks]  # SCAN can repeat keys
+                fresh = [key for key in keys if key not in now.checksums]  # SCAN can repeat keys
                 while fresh:
-                    some, fresh = fresh[: self._asked], fresh[self._asked :]
+                    some, fresh = fresh[: self._pipeline_keys], fresh[self._pipeline_keys :]
                     self._copy(database, some, before, now)
                     done += len(some)
                     self._on_progress(done, total)
@@ -107,7 +107,7 @@ class Copier:
 
         self._copy_functions()
         self._target.flush()
-        return Count(done, self._sent, removed)
+        return RoundTotals(done, self._sent, removed)
 
     def _select(self, database: int) -> None:
         if database != self._selected:  # Redis Cluster has one database and rejects SELECT
@@ -120,20 +120,22 @@ class Copier:
         A key that has moved to another master stays in the cluster, and we stop tracking it.
         """
         removed = 0
-        for key, answer in self._exist(list(before.checks)):
+        for key, answer in self._exist(list(before.checksums)):
             if answer == 0:
                 self._target.send(database, ["DEL", key])
                 removed += 1
             elif not _is_elsewhere(answer):
-                now.record(key, before.checks[key], before.ends.get(key, 0))  # ask again next time
+                now.record(
+                    key, before.checksums[key], before.deadlines.get(key, 0)
+                )  # ask again next time
                 if isinstance(answer, ReplyError):
                     self._target.refuse(database, key, f"the source answers {answer}")
         return removed
 
     def _exist(self, keys: list[str]) -> Iterator[tuple[str, Any]]:
         """Yield each key with the source's answer to EXISTS, which may be an error."""
-        for begin in range(0, len(keys), ASKED_MAX):
-            some = keys[begin : begin + ASKED_MAX]
+        for begin in range(0, len(keys), PIPELINE_KEYS_MAX):
+            some = keys[begin : begin + PIPELINE_KEYS_MAX]
             answers = self._source.ask_all([["EXISTS", key] for key in some])
             yield from zip(some, answers, strict=True)
 
@@ -142,7 +144,7 @@ class Copier:
 
         Raises CommandError if the source was empty, which is usually a mistake.
         """
-        if not any(seen.checks for seen in self._seen.values()):
+        if not any(seen.checksums for seen in self._seen.values()):
             raise CommandError(f"{self._source.place} has no keys, so none are removed here")
         absent: list[tuple[int, str]] = []
         unknown = 0
@@ -150,7 +152,7 @@ class Copier:
             self._select(database)
             for keys in self._target.scan(database):
                 # A staging key belongs to another import that is running, and expires by itself.
-                unseen = [k for k in keys if k not in seen.checks and STAGING_SUFFIX not in k]
+                unseen = [k for k in keys if k not in seen.checksums and STAGING_SUFFIX not in k]
                 for key, answer in self._exist(unseen):
                     if answer == 0:
                         absent.append((database, key))
@@ -177,26 +179,26 @@ class Copier:
 
     def _copy(self, database: int, keys: list[str], before: SentKeys, now: SentKeys) -> None:
         """Send the keys that have changed, and record all that still exist."""
-        ends = self._deadlines.read(keys)
+        deadlines = self._deadlines.read(keys)
         payloads = self._source.ask_all([["DUMP", key] for key in keys])
         target, nbytes = self._target, 0
-        for key, end_ms, payload in zip(keys, ends, payloads, strict=True):
-            old, old_end_ms = before.take(key)
+        for key, end_ms, payload in zip(keys, deadlines, payloads, strict=True):
+            old_checksum, old_end_ms = before.take(key)
             if isinstance(payload, ReplyError) or isinstance(end_ms, ReplyError):
                 error = payload if isinstance(payload, ReplyError) else end_ms
                 target.refuse(database, key, f"the source answers {error}")
                 continue
             if payload is None or end_ms == GONE:  # deleted or expired since SCAN
-                if old is not None:
+                if old_checksum is not None:
                     # Put it back, so that `_remove_vanished` deletes our copy.
-                    before.record(key, old, 0)
+                    before.record(key, old_checksum, 0)
                 continue
 
             # A payload of DUMP ends with a checksum of the value.
             nbytes += len(payload)
-            check = int.from_bytes(payload[-CHECK_BYTES:], "little")
-            now.record(key, check, end_ms)
-            has_value = old == check and (database, key) not in target.refusals
+            checksum = int.from_bytes(payload[-CHECK_BYTES:], "little")
+            now.record(key, checksum, end_ms)
+            has_value = old_checksum == checksum and (database, key) not in target.refusals
             if has_value and end_ms == old_end_ms:
                 continue
 
@@ -206,8 +208,8 @@ class Copier:
                 target.put_payload(database, key, end_ms, payload)
 
         # Size the next pipeline for values like these. It at most doubles, since they may differ.
-        fits = ASKED_BYTES * len(keys) // max(nbytes, 1)
-        self._asked = max(1, min(ASKED_MAX, 2 * self._asked, fits))
+        fits = PIPELINE_BYTES * len(keys) // max(nbytes, 1)
+        self._pipeline_keys = max(1, min(PIPELINE_KEYS_MAX, 2 * self._pipeline_keys, fits))
 
     def _copy_functions(self) -> None:
         """Copy the function libraries (Redis 7 and later), and remove those that have gone."""

@@ -179,13 +179,13 @@ class ImportTarget:
             if isinstance(answer, RaftException):
                 self.refuse(self._database, command[1], str(answer))
             else:
-                self._took(self._database, command[1], command[0] != "DEL")
+                self._record_success(self._database, command[1], command[0] != "DEL")
 
     def refuse(self, database: int, key: str, reason: str) -> None:
         """Record why a key could not be imported."""
         self.refusals[database, key] = reason
 
-    def _took(self, database: int, key: str, is_set: bool = True) -> None:
+    def _record_success(self, database: int, key: str, is_set: bool = True) -> None:
         """Record that the cluster has accepted a key's new value, or its deletion."""
         self.taken += is_set
         if self.refusals:  # it may have been refused in an earlier round
@@ -243,7 +243,7 @@ class ImportTarget:
             client.batch([["DEL", staging]])
             self.refuse(database, key, str(error))
         else:
-            self._took(database, key)
+            self._record_success(database, key)
 
 
 def _build(client: Batches, key: str, value: Value) -> bool:

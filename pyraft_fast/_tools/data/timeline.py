@@ -52,21 +52,23 @@ def open_history(folder: str, nid: str | None) -> History:
     return NodeHistory([folder], nid if len(nids) > 1 else None)
 
 
-def walk(past: History, behind: int) -> Iterator[TimedEntry]:
-    """Yield the entries after index `behind`, each with the shift that applied to it added in.
+def walk(history: History, after: int) -> Iterator[TimedEntry]:
+    """Yield the entries after index `after`, each with the shift that applied to it added in.
 
-    `behind` must be 0 or the index of a snapshot, since only there is the shift known.
+    `after` must be 0 or the index of a snapshot, since only there is the shift known.
     """
     agreement = Agreement()
-    if past.snapshots and past.first > 1:  # the best guess for entries before the first snapshot
-        agreement = _agreement_of(past.metas[past.snapshots[0].index])
+    if (
+        history.snapshots and history.first > 1
+    ):  # the best guess for entries before the first snapshot
+        agreement = _agreement_of(history.metas[history.snapshots[0].index])
 
-    last = behind or past.first - 1
-    for record in past.entries(behind):
+    last = after or history.first - 1
+    for record in history.entries(after):
         head = header(record)
 
         # A snapshot has the right agreement even if its entry was lost in a gap.
-        if (meta := past.metas.get(head.index - 1)) is not None:
+        if (meta := history.metas.get(head.index - 1)) is not None:
             agreement = _agreement_of(meta)
         for words in system_commands(record, AGREE):
             # A proposal has no effect if it was made before the current agreement.
@@ -74,13 +76,15 @@ def walk(past: History, behind: int) -> Iterator[TimedEntry]:
                 agreement = read_agreement(words[2])._replace(index=head.index)
 
         gap = missing(last, head.index - 1) if head.index > last + 1 else ""
-        yield TimedEntry(head, head.time_ms + agreement.shift_ms, record, gap, not past.uncommitted)
+        yield TimedEntry(
+            head, head.time_ms + agreement.shift_ms, record, gap, not history.uncommitted
+        )
         last = head.index
 
 
-def missing(behind: int, last: int) -> str:
-    """Describe a gap that begins after entry `behind`, and ends with entry `last`."""
-    return f"entries {behind + 1} to {last} are missing"
+def missing(after: int, last: int) -> str:
+    """Describe a gap that begins after entry `after`, and ends with entry `last`."""
+    return f"entries {after + 1} to {last} are missing"
 
 
 def system_commands(record: bytes, name: str) -> list[list[Any]]:
@@ -101,62 +105,62 @@ def wall_ms_of(meta: Meta) -> int:
     return meta.time_ms + _agreement_of(meta).shift_ms
 
 
-def starts(past: History) -> list[tuple[StartingPoint, int]]:
+def starts(history: History) -> list[tuple[StartingPoint, int]]:
     """The states that a restore can begin with, oldest first, each with its time."""
-    found = [(place, wall_ms_of(past.metas[place.index])) for place in past.snapshots]
-    return [(BEGINNING, 0), *found] if past.first == 1 else found
+    found = [(start, wall_ms_of(history.metas[start.index])) for start in history.snapshots]
+    return [(BEGINNING, 0), *found] if history.first == 1 else found
 
 
-def surely_before(past: History, wall_ms: int) -> int:
+def surely_before(history: History, wall_ms: int) -> int:
     """Return the index from which a search for the time `wall_ms` can begin, or 0.
 
     That is the newest snapshot whose entries are all earlier. If the clocks were set back, a
     snapshot of 14:28 may include an entry of 14:31, so we reckon with the largest known shift.
     """
-    shift_ms = max(shifts(past), default=0)
-    earlier = (at for at, meta in past.metas.items() if meta.time_ms + shift_ms < wall_ms)
+    shift_ms = max(shifts(history), default=0)
+    earlier = (at for at, meta in history.metas.items() if meta.time_ms + shift_ms < wall_ms)
     return max(earlier, default=0)
 
 
-def shifts(past: History) -> set[int]:
+def shifts(history: History) -> set[int]:
     """How far the wall clock was ahead of the log's at each snapshot."""
-    return {_agreement_of(meta).shift_ms for meta in past.metas.values()}
+    return {_agreement_of(meta).shift_ms for meta in history.metas.values()}
 
 
-def verify_archive(past: ArchiveHistory) -> Iterator[str]:
+def verify_archive(history: ArchiveHistory) -> Iterator[str]:
     """Yield a message for each problem that would stop a restore, and that `walk` does not see.
 
     These are damaged snapshots, entries missing at either end of the log, and a repair after the
-    newest snapshot. Damaged snapshots are removed from `past`.
+    newest snapshot. Damaged snapshots are removed from `history`.
     """
-    for place in past.snapshots[:]:
+    for start in history.snapshots[:]:
         try:
-            verify_snapshot(place.path)
+            verify_snapshot(start.path)
         except StorageError as error:
-            past.snapshots.remove(place)
-            if os.path.exists(place.path):  # a running archiver may have removed it as obsolete
+            history.snapshots.remove(start)
+            if os.path.exists(start.path):  # a running archiver may have removed it as obsolete
                 yield str(error)
 
-    indexes = [place.index for place, _ in starts(past)]
+    indexes = [start.index for start, _ in starts(history)]
     if not indexes:
         yield "nothing can be restored until `backup --follow` has fetched a snapshot"
         return
 
-    if past.first > indexes[0] + 1:
-        yield missing(indexes[0], past.first - 1)
-    if (end := max(past.last, indexes[0])) < indexes[-1]:
+    if history.first > indexes[0] + 1:
+        yield missing(indexes[0], history.first - 1)
+    if (end := max(history.last, indexes[0])) < indexes[-1]:
         yield missing(end, indexes[-1])
-    for record in past.entries(indexes[-1]):
+    for record in history.entries(indexes[-1]):
         if system_commands(record, REPAIR):
             yield f"entry {header(record).index} is a repair, and no snapshot follows it yet"
 
 
-def reach(past: History) -> str:
+def describe_reach(history: History) -> str:
     """Say how far back a restore can go."""
-    for place, wall_ms in starts(past):
-        if place == BEGINNING:
+    for start, wall_ms in starts(history):
+        if start == BEGINNING:
             return "it reaches back to the cluster's first entry"
-        return f"it reaches back to entry {place.index} of {shown_time(wall_ms)}"
+        return f"it reaches back to entry {start.index} of {shown_time(wall_ms)}"
     return "it has no intact snapshot to begin with"
 
 

@@ -37,12 +37,12 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     """Run the command and return its exit status. `put_out("")` flushes the output."""
     args = _parser().parse_args(argv)
     try:
-        past = NodeHistory(args.files, args.nid)
+        history = NodeHistory(args.files, args.nid)
         if args.before is None:
-            verdict = with_snapshot(past, args.program)
+            verdict = with_snapshot(history, args.program)
         else:
-            verdict = with_program(past, args.before, args.program)
-        for line in lines(verdict, past.warnings):
+            verdict = with_program(history, args.before, args.program)
+        for line in lines(verdict, history.warnings):
             put_out(line + "\n")
         put_out("")
     except RaftException as error:

@@ -30,13 +30,13 @@ from pyraft_fast._tools.replay.differences import (
 )
 from pyraft_fast._tools.replay.history import NodeHistory, StartingPoint
 from pyraft_fast._tools.replay.program import ReplayProgram
-from pyraft_fast._tools.replay.states import blocks, differing, words_in
+from pyraft_fast._tools.replay.states import blocks, differing, snapshot_checksums
 from pyraft_fast.errors import ConfigError
 
 EXAMPLES: Final = 3  # per command name
 KEYS_MAX: Final = 10_000  # differing keys that are traced
-WORDS: Final = 3  # per command; see `tracer.Words`
-COPY: Final = (
+NUMBERS_PER_RUN: Final = 3  # per command; see `tracer.Checksums`
+COPY_ADVICE: Final = (
     "copy the folder of a node while it runs, and replay that: it has the commands since the "
     "newest snapshot"
 )
@@ -66,14 +66,14 @@ class CommandDifferences:
 
 @dataclass(slots=True)
 class Verdict:
-    """The result. `place` is where the replay began, and `summary` is the player's summary.
+    """The result. `start` is where the replay began, and `summary` is the player's summary.
 
     `before` names the original program, or is empty if a snapshot was compared. `unknown` lists the
     commands that the original program lacks.
     """
 
     program: str
-    place: StartingPoint
+    start: StartingPoint
     summary: dict[str, Any]
     before: str = ""
     unknown: list[str] = field(default_factory=list)
@@ -88,28 +88,28 @@ class Verdict:
         return bool(self.commands or self.keys_total or self.summary["missing"])
 
 
-def with_snapshot(past: NodeHistory, program: str) -> Verdict:
+def with_snapshot(history: NodeHistory, program: str) -> Verdict:
     """Run the log up to the newest snapshot and compare the data with what that holds.
 
     Raises ConfigError if the necessary files are missing.
     """
-    target, place = _stretch(past)
-    with ReplayProgram(program, past) as player:
-        player.ask("run", place, target.index)
-        verdict = Verdict(player.name, place, player.value())
+    target, start = _choose_span(history)
+    with ReplayProgram(program, history) as player:
+        player.ask("run", start, target.index)
+        verdict = Verdict(player.name, start, player.value())
         if verdict.summary["index"] < target.index:
             raise ConfigError(
                 f"the log ends at entry {verdict.summary['index']}, before the snapshot of entry "
-                f"{target.index}: {verdict.summary['ended']}"
+                f"{target.index}: {verdict.summary['read_error']}"
             )
         _check_ran(verdict)
         player.ask("state")
-        keys = differing(blocks(words_in(target.path)), player.blocks())
+        keys = differing(blocks(snapshot_checksums(target.path)), player.blocks())
     verdict.keys_total = len(keys)
 
     if keys:
-        with ReplayProgram(program, past) as player:
-            player.ask("trace", place, target.index, [], keys[:KEYS_MAX])
+        with ReplayProgram(program, history) as player:
+            player.ask("trace", start, target.index, [], keys[:KEYS_MAX])
             _, writers = player.value()
             verdict.keys = _by_writer(
                 writers, lambda some: held_in(target.path, some), player.held, player.plain_bytes()
@@ -117,46 +117,46 @@ def with_snapshot(past: NodeHistory, program: str) -> Verdict:
     return verdict
 
 
-def _stretch(past: NodeHistory) -> tuple[StartingPoint, StartingPoint]:
+def _choose_span(history: NodeHistory) -> tuple[StartingPoint, StartingPoint]:
     """The newest snapshot, and the oldest state from which the log leads there."""
     advice = "compare with the original program (--before)"
-    if not past.snapshots:
+    if not history.snapshots:
         raise ConfigError(
             f"there is no snapshot yet to compare with: {advice}, or have the node write one "
             "(RAFT SNAPSHOT)"
         )
-    target = past.snapshots[-1]
-    for place in past.places():
-        if place.index < target.index:
-            return target, place
+    target = history.snapshots[-1]
+    for start in history.starting_points():
+        if start.index < target.index:
+            return target, start
     raise ConfigError(
         f"the log no longer leads from an older state to the snapshot of entry {target.index}, so "
         f"there is nothing to compare with: {advice}"
     )
 
 
-def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
+def with_program(history: NodeHistory, before: str, after: str) -> Verdict:
     """Run the log through both programs and compare all that their commands do.
 
     Raises ConfigError if the necessary files are missing.
     """
-    place = next(iter(past.places()), None)
-    if place is None:
-        raise ConfigError(f"the log does not continue from any available snapshot: {COPY}")
-    with _both(past, before, after) as (old, new):
-        _ask(old, new, "words", place, sys.maxsize)
+    start = next(iter(history.starting_points()), None)
+    if start is None:
+        raise ConfigError(f"the log does not continue from any available snapshot: {COPY_ADVICE}")
+    with _both(history, before, after) as (old, new):
+        _ask(old, new, "checksums", start, sys.maxsize)
         runs = _differing_runs(old.blocks(), new.blocks())
         unknown = list(old.value()["missing"])
-        verdict = Verdict(new.name, place, new.value(), old.name, unknown)
+        verdict = Verdict(new.name, start, new.value(), old.name, unknown)
         _check_ran(verdict)
         _ask(old, new, "state")
         keys = differing(old.blocks(), new.blocks())
     verdict.keys_total = len(keys)
     if not (runs or keys):
         return verdict
-    with _both(past, before, after) as (old, new):
+    with _both(history, before, after) as (old, new):
         wanted = [number for run in runs.values() for number in run.numbers]
-        _ask(old, new, "trace", place, sys.maxsize, wanted, keys[:KEYS_MAX])
+        _ask(old, new, "trace", start, sys.maxsize, wanted, keys[:KEYS_MAX])
         (seen, writers), (seen_now, writers_now) = old.value(), new.value()
         totals = list(verdict.summary["counts"].items())
         plain = new.plain_bytes()
@@ -168,7 +168,9 @@ def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
         # Blame a key on its last writer in the old program, or else on that in the new one.
         both = zip(writers, writers_now, strict=True)
         known = (then if then[1] else now for then, now in both)
-        others = [by for by in known if by[1] not in verdict.commands]  # those are reported above
+        others = [
+            writer for writer in known if writer[1] not in verdict.commands
+        ]  # those are reported above
         verdict.keys = _by_writer(others, old.held, new.held, plain)
     return verdict
 
@@ -183,16 +185,16 @@ def _check_ran(verdict: Verdict) -> None:
             "program (--before), or have the node write a snapshot (RAFT SNAPSHOT)"
         )
     raise ConfigError(
-        f"there is no command in the log after entry {verdict.place.index}, where the replay "
-        f"starts: {COPY}"
+        f"there is no command in the log after entry {verdict.start.index}, where the replay "
+        f"starts: {COPY_ADVICE}"
     )
 
 
 @contextmanager
 def _both(
-    past: NodeHistory, before: str, after: str
+    history: NodeHistory, before: str, after: str
 ) -> Iterator[tuple[ReplayProgram, ReplayProgram]]:
-    with ReplayProgram(before, past) as old, ReplayProgram(after, past) as new:
+    with ReplayProgram(before, history) as old, ReplayProgram(after, history) as new:
         yield old, new
 
 
@@ -219,13 +221,13 @@ def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int
     for first, other in zip(before, after, strict=True):
         if first != other:
             old, new = array("Q", first), array("Q", other)
-            for at in range(0, len(old), WORDS):
-                if old[at : at + WORDS] != new[at : at + WORDS]:
+            for at in range(0, len(old), NUMBERS_PER_RUN):
+                if old[at : at + NUMBERS_PER_RUN] != new[at : at + NUMBERS_PER_RUN]:
                     runs = found.setdefault(old[at], _Runs())
                     runs.count += 1
                     if len(runs.numbers) < EXAMPLES:
-                        runs.numbers.append(number + at // WORDS)
-        number += len(first) // (WORDS * 8)
+                        runs.numbers.append(number + at // NUMBERS_PER_RUN)
+        number += len(first) // (NUMBERS_PER_RUN * 8)
     return found
 
 
@@ -258,14 +260,14 @@ def _by_writer(
     """
     found: dict[str, CommandDifferences] = {}
     chosen: list[Any] = []
-    for by in writers:
-        row = found.setdefault(by[1], CommandDifferences())
+    for writer in writers:
+        row = found.setdefault(writer[1], CommandDifferences())
         row.count += 1
         if row.count <= EXAMPLES:
-            chosen.append(by)
+            chosen.append(writer)
 
     keys = [hashable(key) for key, *_ in chosen]
-    for by, key, old, new in zip(chosen, keys, before(keys), after(keys), strict=True):
-        _, name, index, command = by
+    for writer, key, old, new in zip(chosen, keys, before(keys), after(keys), strict=True):
+        _, name, index, command = writer
         found[name].examples.append(Example(index, command, [*keys_apart(key, old, new, plain)]))
     return found

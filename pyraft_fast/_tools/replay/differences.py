@@ -169,7 +169,7 @@ def difference(before: Packed, after: Packed, is_packed: bool = False) -> tuple[
     """
     where = ""
     old, new = _unpacked(before, is_packed), _unpacked(after, is_packed)
-    while (step := next(_apart(old, new), None)) is not None:
+    while (step := next(_differing_elements(old, new), None)) is not None:
         if _is_shuffled(old, new):
             break
         name, old, new = step
@@ -178,7 +178,7 @@ def difference(before: Packed, after: Packed, is_packed: bool = False) -> tuple[
     # Long strings are cut off when shown, so skip the beginning that they share.
     if type(old) is type(new) is str and max(len(old), len(new)) > TEXT_MAX:
         pairs = enumerate(zip(old, new, strict=False))
-        at = next((at for at, (pair, other) in pairs if pair != other), min(len(old), len(new)))
+        at = next((at for at, (first, other) in pairs if first != other), min(len(old), len(new)))
         where += f"[{at}:]"
         old, new = old[at:], new[at:]
     return one_line(where), one_line(repr(old)), one_line(repr(new))
@@ -200,7 +200,7 @@ def _is_shuffled(old: Any, new: Any) -> bool:
     return is_list and sorted(map(repr, old)) == sorted(map(repr, new))
 
 
-def _apart(old: Any, new: Any) -> Iterator[tuple[Any, Any, Any]]:
+def _differing_elements(old: Any, new: Any) -> Iterator[tuple[Any, Any, Any]]:
     """Yield (key or position, old, new) for each element in which two containers differ.
 
     Yields nothing for scalars, or for values of different types.
@@ -219,6 +219,6 @@ def _apart(old: Any, new: Any) -> Iterator[tuple[Any, Any, Any]]:
     else:
         return
 
-    for name, pair, other in pairs:
-        if type(pair) is not type(other) or pair != other:
-            yield name, pair, other
+    for name, first, other in pairs:
+        if type(first) is not type(other) or first != other:
+            yield name, first, other

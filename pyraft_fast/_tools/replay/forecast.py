@@ -56,7 +56,7 @@ class HandlerRollout(NamedTuple):
 
     def can_fall_back(self, name: str, offer: Sequence[HandlerVersion]) -> bool:
         """Whether the nodes still have an offered version in `earlier`, as in a rollback."""
-        return any(meaning.version in self.stated_versions.get(name, ()) for meaning in offer)
+        return any(handler.version in self.stated_versions.get(name, ()) for handler in offer)
 
 
 def forecast(
@@ -215,23 +215,23 @@ def _handlers(
     changes, warnings, refused = [], [], []
     agreed = store.agreement.commands
     for name in sorted(agreed.keys() | offers.keys()):
-        meaning = agreed.get(name)
+        handler = agreed.get(name)
         if name not in offers:
             changes.append(f"{name} is removed")
         elif machines.machine_of(name):
             continue
-        elif meaning is None:
+        elif handler is None:
             changes.append(f"{name} is new, and can be called once all nodes have it")
-        elif not isinstance(meaning, HandlerVersion):
+        elif not isinstance(handler, HandlerVersion):
             warnings.append(f"{name} is refused already, until all nodes have the same code for it")
-        elif not (can(offers[name], meaning) or rollout.can_fall_back(name, offers[name])):
-            difference, remedy = _explain(name, meaning, offers[name][0], rollout)
+        elif not (can(offers[name], handler) or rollout.can_fall_back(name, offers[name])):
+            difference, remedy = _explain(name, handler, offers[name][0], rollout)
             if rollout.is_single_node:  # It never runs beside the earlier code.
                 changes.append(difference)
             else:
                 refused.append(f"{difference}, so it is unavailable during the rollout. {remedy}")
-        elif (version := offers[name][0].version) != meaning.version:
-            changes.append(f"{name} goes from version {meaning.version} to {version}")
+        elif (version := offers[name][0].version) != handler.version:
+            changes.append(f"{name} goes from version {handler.version} to {version}")
     return changes, warnings, refused
 
 

@@ -46,16 +46,16 @@ class _PinningDisk(OsDisk):
     A running node may delete old logs and snapshots at any time, but an open file stays readable.
     """
 
-    def __init__(self, folder: str, shown: Sequence[str]) -> None:
-        self._shown = shown
+    def __init__(self, folder: str, file_names: Sequence[str]) -> None:
+        self._file_names = file_names
         self._held: dict[str, int] = {}
-        for name in shown:
+        for name in file_names:
             if name.endswith((names.LOG, names.SNAPSHOT)):
                 path = names.joined(folder, name)
                 with failing("read", path):
                     self._held[path] = super().open(path)
 
-    def lasting(self, path: str) -> str:
+    def pinned_path(self, path: str) -> str:
         """A path to the file that stays valid in this process and its forks."""
         return f"{DESCRIPTORS}/{self._held[path]}"
 
@@ -63,7 +63,7 @@ class _PinningDisk(OsDisk):
         return os.dup(self._held[path])
 
     def listdir(self, folder: str) -> list[str]:
-        return list(self._shown)
+        return list(self._file_names)
 
 
 class History(ABC):
@@ -80,7 +80,7 @@ class History(ABC):
 
         # Why the log could not be read on, or "". While `entries` yields the first record after a
         # gap, this is the cause of the gap. Once it has finished, this is why the log ended early.
-        self.ended = ""
+        self.read_error = ""
 
         # How many entries at the end are not known to be committed. It is 0 until `entries` is
         # about to yield the first of them.
@@ -101,18 +101,18 @@ class History(ABC):
         known = (member.addr for member in self.members.members if member.nid == self.nid)
         return next(known, "127.0.0.1:5010")
 
-    def places(self) -> list[StartingPoint]:
+    def starting_points(self) -> list[StartingPoint]:
         """Return the states from which the log leads on, oldest first."""
         known = [BEGINNING, *self.snapshots]
-        return [place for place in known if 0 < self.first <= place.index + 1]
+        return [start for start in known if 0 < self.first <= start.index + 1]
 
     @abstractmethod
-    def entries(self, behind: int) -> Iterator[bytes]:
-        """The log records after index `behind`, in order. There may be gaps."""
+    def entries(self, after: int) -> Iterator[bytes]:
+        """The log records after index `after`, in order. There may be gaps."""
 
     @abstractmethod
-    def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
-        """Yield the recorded outcomes after index `behind`, in order, up to `last` at least.
+    def outcomes(self, after: int, last: int) -> Iterator[OutcomeRecord]:
+        """Yield the recorded outcomes after index `after`, in order, up to `last` at least.
 
         An outcome is the digest of what handlers and scripts did when the entry first ran.
         """
@@ -127,9 +127,9 @@ class NodeHistory(History):
 
     def __init__(self, files: Sequence[str], nid: str | None = None) -> None:
         super().__init__()
-        folder, shown = _listed(files)
-        self.nid = _chosen_node(files, shown, nid)
-        self.disk = _PinningDisk(folder, shown)
+        folder, file_names = _listed(files)
+        self.nid = _chosen_node(files, file_names, nid)
+        self.disk = _PinningDisk(folder, file_names)
         self._segments = find_segments(self.disk, folder, self.nid, is_strict=False)
         if not self._segments:
             raise DamagedFile(
@@ -144,10 +144,10 @@ class NodeHistory(History):
 
         incarnation = self._segments[-1].head.identity.incarnation
         self._outcomes = OutcomeFiles(os.path.abspath(folder), self.nid, incarnation)
-        self._has_lost_end = folder in files and self._lacks_newest(folder, shown)
-        for name in reversed(names.snapshots(shown, self.nid)):
+        self._has_lost_end = folder in files and self._lacks_newest(folder, file_names)
+        for name in reversed(names.snapshots(file_names, self.nid)):
             try:
-                self._take(names.joined(folder, name.name))
+                self._add_snapshot(names.joined(folder, name.name))
             except DamagedFile as error:
                 self.warnings.append(str(error))
 
@@ -160,22 +160,22 @@ class NodeHistory(History):
         with failing("read", segment.path):
             return read_file(self.disk, segment.path, segment.head.size_bytes)
 
-    def _lacks_newest(self, folder: str, shown: list[str]) -> bool:
+    def _lacks_newest(self, folder: str, file_names: list[str]) -> bool:
         """Whether the log once went on after its last readable file."""
-        last, listed = self._segments[-1], names.segments(shown, self.nid)
+        last, listed = self._segments[-1], names.segments(file_names, self.nid)
         if not has_lost_end(folder, last.head):
             return False
         # A running node may have begun a new file since the folder was listed.
         return names.segments(os.listdir(folder), self.nid) == listed
 
-    def _take(self, path: str) -> None:
+    def _add_snapshot(self, path: str) -> None:
         """Verify a snapshot, and add it unless it belongs to another cluster than the log."""
         meta: Meta = verify_snapshot(path, self.disk)
         if meta.cluster == self._segments[0].head.identity.cluster:
-            self._add(self.disk.lasting(path), meta)
+            self._add(self.disk.pinned_path(path), meta)
 
-    def entries(self, behind: int) -> Iterator[bytes]:
-        """Yield the records after index `behind`, without those that were replaced.
+    def entries(self, after: int) -> Iterator[bytes]:
+        """Yield the records after index `after`, without those that were replaced.
 
             first write     entries 7, 8, 9    commit index 7    yield 7
             second write    another entry 8    commit index 8    drop 8 and 9, yield the new 8
@@ -185,54 +185,54 @@ class NodeHistory(History):
         """
         self.uncommitted = 0
         waiting: deque[tuple[int, bytes]] = deque()
-        for commit, records in self._written():
+        for commit, records in self._write_groups():
             for index, record in records:
                 while waiting and (waiting[-1][0] >= index or not record):
                     waiting.pop()
-                if record and index > behind:
+                if record and index > after:
                     waiting.append((index, record))
                 elif record:
-                    self.ended = ""  # any damage lies before the entries that are wanted
+                    self.read_error = ""  # any damage lies before the entries that are wanted
             while waiting and waiting[0][0] <= commit:
                 yield waiting.popleft()[1]
-                self.ended = ""  # only now, when the caller has seen it with the record
+                self.read_error = ""  # only now, when the caller has seen it with the record
 
         self.uncommitted = len(waiting)
         for _, record in waiting:
             yield record
 
-    def outcomes(self, behind: int, last: int) -> Iterator[OutcomeRecord]:
-        """Yield the outcomes after index `behind`, sorted by index.
+    def outcomes(self, after: int, last: int) -> Iterator[OutcomeRecord]:
+        """Yield the outcomes after index `after`, sorted by index.
 
         An entry has two records if a restart has accepted another outcome for it. The sort is
         stable, so the newer record comes last, and wins.
         """
         with contextlib.suppress(OSError):  # the entries then count as unchecked
-            yield from sorted(self._outcomes.read(behind), key=lambda record: record.index)
+            yield from sorted(self._outcomes.read(after), key=lambda record: record.index)
 
-    def _written(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
+    def _write_groups(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
         """The log's groups in the order they were written, as (commit index, [(index, record)]).
 
         An empty record means that the log was reset, or that it goes on after a damaged file.
         """
-        self.ended, sequence = "", self._segments[0].head.sequence
+        self.read_error, sequence = "", self._segments[0].head.sequence
         for segment in self._segments:
             if segment.head.sequence != sequence:
-                self.ended = f"log files before {segment.path} are missing or damaged"
-            if self.ended:
-                self.warnings += {self.ended}.difference(self.warnings)
+                self.read_error = f"log files before {segment.path} are missing or damaged"
+            if self.read_error:
+                self.warnings += {self.read_error}.difference(self.warnings)
                 yield 0, [(0, b"")]
             sequence = segment.head.sequence + 1
             yield from self._groups(segment)
 
-        if self._has_lost_end and not self.ended:
-            self.ended = (
+        if self._has_lost_end and not self.read_error:
+            self.read_error = (
                 f"the log files after {self._segments[-1].path} are missing or damaged, or were "
                 "created while a running node was copied"
             )
 
     def _groups(self, segment: Segment) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
-        """Yield one segment's write groups. Sets `ended` if it cannot be read to its end."""
+        """Yield one segment's write groups. Sets `read_error` if it cannot be read to its end."""
         data = self._newest if segment is self._segments[-1] else self._read(segment)
         size, offset = len(data), segment.begin
         data = data.ljust(segment.head.size_bytes, b"\0")
@@ -245,14 +245,14 @@ class NodeHistory(History):
             offset = group.end
 
         if size < len(data):
-            self.ended = f"{segment.path} is cut off after {size} of {len(data)} bytes"
+            self.read_error = f"{segment.path} is cut off after {size} of {len(data)} bytes"
         elif segment is self._segments[-1] and offset < self._synced:
-            self.ended = (
+            self.read_error = (
                 f"{segment.path} is incomplete from offset {offset} on: {lost_tail(self._synced)}. "
                 "That is normal in a copy of a running node; otherwise the file is damaged"
             )
         elif group is not None:
-            self.ended = (
+            self.read_error = (
                 f"{segment.path} is incomplete from offset {offset} on, which is normal after a "
                 f"crash or in a copy of a running node: {group.reason}"
                 if group.blank
@@ -274,8 +274,8 @@ def _listed(files: Sequence[str]) -> tuple[str, list[str]]:
     return folders.pop(), [os.path.basename(path) for path in files]
 
 
-def _chosen_node(files: Sequence[str], shown: list[str], nid: str | None) -> str:
-    found = names.nids(shown)
+def _chosen_node(files: Sequence[str], file_names: list[str], nid: str | None) -> str:
+    found = names.nids(file_names)
     where = files[0] if len(files) == 1 else "these files"
     if not found:
         raise ConfigError(f"no log of a node is in {where}")

@@ -35,8 +35,8 @@ from pyraft_fast._tools.replay.differences import held_by
 from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.outcome_check import ReplayCheck
-from pyraft_fast._tools.replay.states import blocks, words_of
-from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
+from pyraft_fast._tools.replay.states import blocks, store_checksums
+from pyraft_fast._tools.replay.tracer import Checksums, Trace, Tracer
 from pyraft_fast.errors import CommandError, DamagedFile, RaftException, broken
 from pyraft_fast.machines._classes.shape import shape_of
 
@@ -63,7 +63,7 @@ class _ReplayApplier(Applier):
         self.incarnation = NO_NODE
         self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()
-        self.ours = 0  # internal commands in the log
+        self.system_command_count = 0  # internal commands in the log
 
     @property
     def failures(self) -> dict[str, int]:
@@ -90,40 +90,44 @@ class _ReplayApplier(Applier):
     def find_command(self, target: int, words: Any) -> Any:
         """Look up a command as a node does, with a stand-in for unknown commands."""
         if target == SYSTEM_TARGET:
-            self.ours += 1
+            self.system_command_count += 1
             try:
                 return self._dispatch_table.find_logged(target, words[0])
             except CannotApply:  # a migration that this program lacks
                 return BoundCommand(
-                    words[0], self._lack, 1, UNLIMITED, self._dispatch_table.failures
+                    words[0], self._refuse_missing, 1, UNLIMITED, self._dispatch_table.failures
                 )
         try:
             return super().find_command(target, words)
         except NodeFailure:
             command = BoundCommand(
-                str(words[0]).lower(), self._lack, 1, UNLIMITED, self._dispatch_table.failures
+                str(words[0]).lower(),
+                self._refuse_missing,
+                1,
+                UNLIMITED,
+                self._dispatch_table.failures,
             )
             return self._running_digest.digested(command) if self._digesting else command
 
-    def _lack(self, node: Any, words: Any) -> NoReturn:
+    def _refuse_missing(self, node: Any, words: Any) -> NoReturn:
         name = str(words[0]).lower()
         self.missing[name] += 1
         raise CommandError(f"this program has no handler {name!r}")
 
 
 class Player(Engine):
-    """Replaces the engine of the program's node. `past` and `line` must be set first."""
+    """Replaces the engine of the program's node. `history` and `pipe` must be set first."""
 
     uses_folder = False
-    past: History
-    line: Connection
+    history: History
+    pipe: Connection
 
     def start(self) -> None:
         """Answer queries until the parent is done, then exit without returning to the program."""
         try:
-            self.line.send_bytes(READY)
+            self.pipe.send_bytes(READY)
             while True:
-                name, *fields = unpackb(self.line.recv_bytes())
+                name, *fields = unpackb(self.pipe.recv_bytes())
                 getattr(self, f"answer_{name}")(*fields)
         except (EOFError, ConnectionError):  # the parent is gone
             os._exit(0)
@@ -132,14 +136,14 @@ class Player(Engine):
             sys.stderr.flush()
             os._exit(1)
 
-    def answer_run(self, place: list[Any], until: int) -> None:
+    def answer_run(self, start: list[Any], until: int) -> None:
         """Load a `StartingPoint`, replay up to and including entry `until`, and send a summary."""
-        self._send(self._play(place, until, RunningDigest(OFF, self._host.store)))
+        self._send(self._play(start, until, RunningDigest(OFF, self._host.store)))
 
     def answer_save(self, path: str) -> None:
         """Write the data as a snapshot, after `run`. Sends an error's text, or ""."""
         service: Any = self._service
-        meta = service.shard.applier.meta(self.past.members.cluster)
+        meta = service.shard.applier.meta(self.history.members.cluster)
         try:
             write_snapshot(path, meta, self._host.store.dump_items())
         except RaftException as error:
@@ -147,22 +151,22 @@ class Player(Engine):
         else:
             self._send("")
 
-    def answer_words(self, place: list[Any], until: int) -> None:
+    def answer_checksums(self, start: list[Any], until: int) -> None:
         """Replay, and send the checksums of every command in blocks."""
         store = self._host.store
-        words = Words(store, self.line.send_bytes)
-        summary = self._play(place, until, Tracer(store, words))
+        words = Checksums(store, self.pipe.send_bytes)
+        summary = self._play(start, until, Tracer(store, words))
         words.flush()
-        self.line.send_bytes(END)
+        self.pipe.send_bytes(END)
         self._send({**summary, "counts": words.counts()})
 
     def answer_trace(
-        self, place: list[Any], until: int, numbers: list[int], keys: list[Any]
+        self, start: list[Any], until: int, numbers: list[int], keys: list[Any]
     ) -> None:
         """Replay, and send details of the given commands and the last writers of the keys."""
         store = self._host.store
         trace = Trace(store, numbers, map(hashable, keys))
-        self._play(place, until, Tracer(store, trace))
+        self._play(start, until, Tracer(store, trace))
         self._send([trace.seen, trace.writers()])
 
     def answer_forecast(self, path: str, report: dict[str, Any]) -> None:
@@ -177,42 +181,42 @@ class Player(Engine):
 
     def answer_state(self) -> None:
         """Send the checksums of all keys in blocks."""
-        for block in blocks(words_of(self._host.store)):
-            self.line.send_bytes(block)
-        self.line.send_bytes(END)
+        for block in blocks(store_checksums(self._host.store)):
+            self.pipe.send_bytes(block)
+        self.pipe.send_bytes(END)
 
     def answer_plain_bytes(self) -> None:
         """Send the machine fields that hold raw bytes instead of msgpack."""
         machines = getattr(self._host, "machines", ())
-        self._send([place for kind in machines for place in shape_of(kind).plain_bytes])
+        self._send([start for kind in machines for start in shape_of(kind).plain_bytes])
 
     def answer_held(self, keys: list[Any]) -> None:
         """Send the values of these keys."""
         self._send([held_by(self._host.store, hashable(key)) for key in keys])
 
     def _send(self, answer: Any) -> None:
-        self.line.send_bytes(packb(answer))
+        self.pipe.send_bytes(packb(answer))
 
-    def _play(self, place: list[Any], until: int, running_digest: RunningDigest) -> dict[str, Any]:
+    def _play(self, start: list[Any], until: int, running_digest: RunningDigest) -> dict[str, Any]:
         """Load a starting point, and apply the log up to entry `until`, a gap or its end.
 
         The applier passes commands through `running_digest`, which lets a `Tracer` observe them.
         """
         applier = self._set_up(running_digest)
-        path, index = place
+        path, index = start
         if path:
             for _ in applier.load(path):
                 continue
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
 
-        check = ReplayCheck(self._host.store.outcome, self.past.outcomes(index, until))
+        check = ReplayCheck(self._host.store.outcome, self.history.outcomes(index, until))
         applier.check_with(check)
         repairs: list[int] = []
         self._host.store.databases.repairs.on_entry = lambda _: repairs.append(applier.index)
 
         gap, goes_on = "", False
-        for record in self.past.entries(index):
+        for record in self.history.entries(index):
             at = header(record).index
             if at > until:
                 goes_on = True
@@ -224,7 +228,7 @@ class Player(Engine):
 
         return {
             "index": applier.index,
-            "commands": applier.commands_total - applier.ours,
+            "commands": applier.commands_total - applier.system_command_count,
             "missing": dict(applier.missing),
             "failures": applier.failures,
             "changed": applier.changed(),
@@ -236,7 +240,7 @@ class Player(Engine):
             "repairs": repairs,
             "has_results": bool(applier.results.state_id),
             "goes_on": goes_on,
-            "ended": gap or self.past.ended,
+            "read_error": gap or self.history.read_error,
         }
 
     def _set_up(self, running_digest: RunningDigest) -> _ReplayApplier:

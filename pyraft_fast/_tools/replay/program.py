@@ -46,42 +46,42 @@ WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
 class ReplayProgram:
-    """The tool's handle on a child process that replays `past`.
+    """The tool's handle on a child process that replays `history`.
 
     `line` is a file, a package or `-m module`, followed by the program's flags, or else
-    `module:node`. `past` is None if no log will be replayed, as in a forecast.
+    `module:node`. `history` is None if no log will be replayed, as in a forecast.
 
     Use it as a context manager, which ends the process. Raises ConfigError if the program never
     starts a node.
     """
 
-    def __init__(self, line: str, past: History | None) -> None:
+    def __init__(self, line: str, history: History | None) -> None:
         words = _words(line)
         self.name = words[1] if words[0] == "-m" and len(words) > 1 else words[0]
         self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-replay-")
         self._output = os.path.join(self._folder.name, "output")
         data = os.path.join(self._folder.name, "data")  # the node's own folder is left alone
         os.mkdir(data)
-        nid, addr = ("1", "127.0.0.1:5010") if past is None else (past.nid, past.addr)
+        nid, addr = ("1", "127.0.0.1:5010") if history is None else (history.nid, history.addr)
         identity = ["-i", nid, "-a", addr, "--dir", data]
 
         self._is_ready = False
         self._status: int | None = None  # exit status, once the process has ended
-        self._line, theirs = Pipe()
+        self._pipe, theirs = Pipe()
         die_with_us = signal_when_orphaned(signal.SIGKILL)  # the program may never end
         self._pid = os.fork()
         if not self._pid:
             die_with_us()
-            self._line.close()
-            Player.line = theirs
-            if past is not None:
-                Player.past = past
-            _become(words, identity, self._output)
+            self._pipe.close()
+            Player.pipe = theirs
+            if history is not None:
+                Player.history = history
+            _run_child(words, identity, self._output)
         theirs.close()
 
     def __enter__(self) -> ReplayProgram:
         try:
-            if not self._line.poll(START_SECONDS):
+            if not self._pipe.poll(START_SECONDS):
                 raise ConfigError(
                     f"{self.name} has not started a node within {START_SECONDS:.0f} s{self._tail()}"
                 )
@@ -98,7 +98,7 @@ class ReplayProgram:
         self._end()
 
     def _end(self) -> None:
-        self._line.close()
+        self._pipe.close()
         if self._status is None:
             os.kill(self._pid, signal.SIGKILL)
             os.waitpid(self._pid, 0)
@@ -107,14 +107,14 @@ class ReplayProgram:
     def ask(self, name: str, *fields: Any) -> None:
         """Send the player a query. Its `answer_` methods define the replies."""
         with contextlib.suppress(OSError):  # `receive` says why it is gone
-            self._line.send_bytes(packb([name, *fields]))
+            self._pipe.send_bytes(packb([name, *fields]))
 
     def receive(self) -> bytes:
         """The next part of an answer."""
         try:
-            return self._line.recv_bytes()
+            return self._pipe.recv_bytes()
         except (EOFError, OSError):
-            raise self._ended() from None
+            raise self._exit_error() from None
 
     def value(self) -> Any:
         """An answer that comes in one part."""
@@ -136,7 +136,7 @@ class ReplayProgram:
         self.ask("plain_bytes")
         return {(title, name) for title, name in self.value()}
 
-    def _ended(self) -> ConfigError:
+    def _exit_error(self) -> ConfigError:
         """Wait for a child that has closed its pipe, and return an error that says how it ended."""
         if self._status is None:
             self._status = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
@@ -204,7 +204,7 @@ def _run_module(name: str) -> list[object]:
     raise SystemExit(f"found no node in the package {name}; name it, as in {name}.state:node")
 
 
-def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
+def _run_child(words: list[str], identity: list[str], output: str) -> NoReturn:
     """Run the program in this process, then exit."""
     status = 1
     try:

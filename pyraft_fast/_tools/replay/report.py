@@ -22,7 +22,7 @@ def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
     """The report; `warnings` are about files that could not be used."""
     summary, program, before = verdict.summary, verdict.program, verdict.before
     last, commands = summary["index"], _count(summary["commands"], "command")
-    entries = f"entries {verdict.place.index + 1} to {last} ({commands})"
+    entries = f"entries {verdict.start.index + 1} to {last} ({commands})"
     way = f"with {before} and with {program}" if before else f"with {program}, up to a snapshot"
     yield f"{_outcome(verdict)}: {entries} were run {way}."
 
@@ -59,8 +59,8 @@ def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
 def _left_out(verdict: Verdict) -> Iterator[str]:
     """Yield each thing that the replay could not compare, with the reason."""
     summary = verdict.summary
-    if verdict.place.index:
-        yield f"entries 1 to {verdict.place.index}: the files no longer hold all of them"
+    if verdict.start.index:
+        yield f"entries 1 to {verdict.start.index}: the files no longer hold all of them"
     if not verdict.before:
         yield "answers, and what was overwritten later: not in any file; --before compares them"
     if summary["has_results"]:
@@ -69,8 +69,8 @@ def _left_out(verdict: Verdict) -> Iterator[str]:
         yield f"the new version of {name}: logged commands run with the version that they had"
     if summary["goes_on"]:
         yield f"entries after {summary['index']}: no snapshot holds them yet; --before runs them"
-    if summary["ended"]:
-        yield f"everything after entry {summary['index']}: {summary['ended']}"
+    if summary["read_error"]:
+        yield f"everything after entry {summary['index']}: {summary['read_error']}"
 
 
 def _outcome(verdict: Verdict) -> str:

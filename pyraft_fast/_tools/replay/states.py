@@ -20,15 +20,15 @@ from pyraft_fast._tools.replay.differences import by_database
 from pyraft_fast.errors import CommandError
 
 BLOCK_KEYS: Final = 1024
-Word: TypeAlias = tuple[Any, int]  # a key and its checksum
+KeyChecksum: TypeAlias = tuple[Any, int]  # a key and its checksum
 
 
-def word_of(data: bytes) -> int:
+def checksum_of(data: bytes) -> int:
     """A checksum of these bytes."""
     return len(data) << 32 | crc32c(data)
 
 
-def words_of(store: Store) -> Iterator[Word]:
+def store_checksums(store: Store) -> Iterator[KeyChecksum]:
     """Yield each key of a live store with its checksum: first database 0, then all the rest."""
     items = store.dump_items()
     for key, value in items.data.items():
@@ -36,22 +36,22 @@ def words_of(store: Store) -> Iterator[Word]:
             code, plain = items.freeze(key, value)
         except CommandError as error:  # no snapshot could hold it
             code, plain = -1, str(error)
-        yield key, word_of(packb([code, plain, items.deadlines.get(key)]))
+        yield key, checksum_of(packb([code, plain, items.deadlines.get(key)]))
     for key, code, plain, deadline_ms in by_database(items.rest()):
-        yield key, word_of(packb([code, plain, deadline_ms]))
+        yield key, checksum_of(packb([code, plain, deadline_ms]))
 
 
-def words_in(path: str) -> Iterator[Word]:
+def snapshot_checksums(path: str) -> Iterator[KeyChecksum]:
     """Yield each key of a snapshot with its checksum. Raises StorageError or DamagedFile."""
     for key, code, plain, deadline_ms in by_database(read_items(path)):
-        yield key, word_of(packb([code, plain, deadline_ms]))
+        yield key, checksum_of(packb([code, plain, deadline_ms]))
 
 
-def blocks(words: Iterable[Word], keys: int = BLOCK_KEYS) -> Iterator[bytes]:
+def blocks(checksums: Iterable[KeyChecksum], keys: int = BLOCK_KEYS) -> Iterator[bytes]:
     """Pack keys and checksums into blocks that can be sent and compared without unpacking."""
     block: list[Any] = []
-    for word in words:
-        block += word
+    for checksum in checksums:
+        block += checksum
         if len(block) >= 2 * keys:
             yield packb(block)
             block = []
@@ -64,17 +64,17 @@ def differing(before: Iterable[bytes], after: Iterable[bytes]) -> list[Any]:
     new: dict[Any, int] = {}
     for first, other in zip_longest(before, after, fillvalue=packb([])):
         if first != other:
-            _settle(first, old, new)
-            _settle(other, new, old)
+            _match_block(first, old, new)
+            _match_block(other, new, old)
     return [*old, *(key for key in new if key not in old)]
 
 
-def _settle(block: bytes, mine: dict[Any, int], theirs: dict[Any, int]) -> None:
+def _match_block(block: bytes, mine: dict[Any, int], theirs: dict[Any, int]) -> None:
     """Cancel a block's keys against the other side's unmatched ones, and add the rest to `mine`."""
-    words = unpackb(block)
-    for key, word in zip(words[::2], words[1::2], strict=True):
+    checksums = unpackb(block)
+    for key, checksum in zip(checksums[::2], checksums[1::2], strict=True):
         key = hashable(key)
-        if theirs.get(key) == word:
+        if theirs.get(key) == checksum:
             del theirs[key]
         else:
-            mine[key] = word
+            mine[key] = checksum

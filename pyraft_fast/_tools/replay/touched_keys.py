@@ -47,31 +47,31 @@ class KeyRecorder:
     def begin(self) -> None:
         """A command is about to run."""
         if self._count != len(self._databases):
-            self._look_up()
+            self._refresh_stores()
         self._own.tracker.digest.begin()
         for store in self._others:
             store.tracker.digest.begin()
 
-    def _look_up(self) -> list[Store]:
+    def _refresh_stores(self) -> list[Store]:
         """Refresh the list of databases and return the new ones."""
         known = [store for store in self._databases.all() if store is not self._own]
         new = [store for store in known if store not in self._others]
         self._others, self._count = known, len(self._databases)
         return new
 
-    def _entered(self) -> list[Store]:
+    def _created_stores(self) -> list[Store]:
         """Return the databases that the command created. All their keys count as changed."""
-        return [] if self._count == len(self._databases) else self._look_up()
+        return [] if self._count == len(self._databases) else self._refresh_stores()
 
     def digest(self, name: str) -> int:
         """Finish tracking, and return a 64-bit digest of the changes."""
         own = self._own
         total = own.tracker.digest.end(name, own.data, own.deadlines)
         for store in self._others:
-            word = store.tracker.digest.end("", store.data, store.deadlines)
-            if word != UNCHANGED:
-                total = mix(total, mix(digest(store.number), word))
-        for store in self._entered():
+            change = store.tracker.digest.end("", store.data, store.deadlines)
+            if change != UNCHANGED:
+                total = mix(total, mix(digest(store.number), change))
+        for store in self._created_stores():
             total = mix(total, mix(digest(store.number), digest(dict(store.data))))
         return total
 
@@ -93,7 +93,7 @@ class KeyRecorder:
             number = store.number
             changed += ((number, key) for key in touched[0]) if number else touched[0]
             fetched += ((number, key) for key in touched[1]) if number else touched[1]
-        for store in self._entered():
+        for store in self._created_stores():
             changed += ((store.number, key) for key in store.data)
             # Apply the tracker's limit here too. The node that we are compared with may have had
             # this database already, and both must give the same answer.

@@ -3,7 +3,7 @@
 A node's applier lets its `RunningDigest` wrap commands, to hash their changes. A `Tracer` takes
 that place, and has an observer wrap them instead. So the applier needs no code for tracing.
 
-There is an observer for each pass of `comparison`. `Words` reduces every command to checksums,
+There is an observer for each pass of `comparison`. `Checksums` reduces every command to checksums,
 which show where two programs differ. `Trace` then records just those places in full.
 """
 
@@ -22,8 +22,8 @@ from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 
-BLOCK_WORDS: Final = 3 * 4096
-WIDE: Final = 3  # the protocol version that tells most types apart
+BLOCK_NUMBERS: Final = 3 * 4096
+RESP3: Final = 3  # the protocol version that tells most types apart
 NOBODY: Final = ("", 0, "")
 Function: TypeAlias = Callable[[Any, list[Any]], Any]
 
@@ -36,11 +36,11 @@ class CommandObserver(Protocol):
 
 
 class Tracer(RunningDigest):
-    """A stand-in for the running digest, which lets `watcher` wrap every command."""
+    """A stand-in for the running digest, which lets `observer` wrap every command."""
 
-    def __init__(self, store: Store, watcher: CommandObserver) -> None:
+    def __init__(self, store: Store, observer: CommandObserver) -> None:
         super().__init__(ALL, store)
-        self._watcher = watcher
+        self._observer = observer
 
     def begin(self) -> None:
         """An entry is about to apply."""
@@ -48,7 +48,7 @@ class Tracer(RunningDigest):
     def digested(self, command: BoundCommand) -> Any:
         """The command to run in place of `command`."""
         return BoundCommand(
-            command.name, self._watcher.watch(command), 1, UNLIMITED, command.failures
+            command.name, self._observer.watch(command), 1, UNLIMITED, command.failures
         )
 
     def end(self, index: int) -> None:
@@ -56,7 +56,7 @@ class Tracer(RunningDigest):
         self._store.outcome.take()
 
 
-class Words:
+class Checksums:
     """Sends three 64-bit numbers for each command that runs, in blocks.
 
     They are a number for its name, a checksum of its reply, and a digest of its changes. Names are
@@ -71,17 +71,17 @@ class Words:
         self._counts: Counter[int] = Counter()
 
     def watch(self, command: BoundCommand) -> Function:
-        """Wrap a command so that each run adds its three words."""
-        touching = KeyRecorder(self._store, command.target)
+        """Wrap a command so that each run adds its three numbers."""
+        recorder = KeyRecorder(self._store, command.target)
         block, name = self._block, command.name
         number = self._names.setdefault(name, len(self._names))
 
         def run(node: Any, words: list[Any]) -> Any:
-            touching.begin()
+            recorder.begin()
             answer = command.perform(node, words)
-            change = touching.digest(name)
-            block.extend((number, crc32c(encode(answer, WIDE, command)), change))
-            if len(block) >= BLOCK_WORDS:
+            change = recorder.digest(name)
+            block.extend((number, crc32c(encode(answer, RESP3, command)), change))
+            if len(block) >= BLOCK_NUMBERS:
                 self.flush()
             return answer
 
@@ -118,12 +118,12 @@ class Trace:
 
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command so that its runs are traced."""
-        touching = KeyRecorder(self._store, command.target)
+        recorder = KeyRecorder(self._store, command.target)
 
         def run(node: Any, words: list[Any]) -> Any:
-            touching.begin()
+            recorder.begin()
             answer = command.perform(node, words)
-            self._ran(command.name, words, answer, touching.keys())
+            self._ran(command.name, words, answer, recorder.keys())
             return answer
 
         return run
@@ -146,8 +146,8 @@ class Trace:
         for known, used, wanted in both:
             mine = [key for key in used if key in wanted]
             if mine:
-                by = [name, index, command_line(words)]
-                known.update((key, by) for key in mine)
+                writer = [name, index, command_line(words)]
+                known.update((key, writer) for key in mine)
 
     def writers(self) -> list[list[Any]]:
         """Return [key, command name, index, command line] for each key's likely last writer.
@@ -157,6 +157,8 @@ class Trace:
         """
         found = []
         for key in self._keys:
-            by = self._wrote.get(key) or self._wrote_all or self._named.get(name_of(key)) or NOBODY
-            found.append([key, *by])
+            writer = (
+                self._wrote.get(key) or self._wrote_all or self._named.get(name_of(key)) or NOBODY
+            )
+            found.append([key, *writer])
         return found

@@ -13,7 +13,7 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._storage import dump, snapshot
 from pyraft_fast._tools.replay import states
 from pyraft_fast._tools.replay.differences import held_by, held_in, keys_apart
-from pyraft_fast._tools.replay.tracer import Trace, Words
+from pyraft_fast._tools.replay.tracer import Checksums, Trace
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.storage.model import meta
 
@@ -38,7 +38,8 @@ def written(tmp_path: Path) -> str:
 def test_keys_of_one_name_are_told_apart(written: str) -> None:
     store = filled("new").store
     found = states.differing(
-        states.blocks(states.words_in(written)), states.blocks(states.words_of(store))
+        states.blocks(states.snapshot_checksums(written)),
+        states.blocks(states.store_checksums(store)),
     )
     assert sorted(found) == [(1, "k"), (3, "k")]
     before, after = held_in(written, found), [held_by(store, key) for key in found]
@@ -51,10 +52,10 @@ def test_a_snapshot_shows_where_a_database_begins(written: str) -> None:
     assert [line.split()[0] for line in lines[-8:-1]] == ["k", "1", "k", "same", "3", "k", "same"]
 
 
-def run(watcher: Any, node: FakeNode) -> None:
+def run(observer: Any, node: FakeNode) -> None:
     row = BoundCommand("set in database 3", within(do_set, 3), 1, 9, {})
     row.target = -3
-    watcher.watch(row)(node, ["set", "k", "other"])
+    observer.watch(row)(node, ["set", "k", "other"])
 
 
 def test_a_trace_sees_the_keys_in_the_database_of_each_command() -> None:
@@ -64,7 +65,7 @@ def test_a_trace_sees_the_keys_in_the_database_of_each_command() -> None:
     assert [by[1] for by in trace.writers()] == ["set in database 3"] * 2  # it names both
     sent: list[bytes] = []
     for value in ("one", "two"):
-        words = Words(node.store, sent.append)
+        words = Checksums(node.store, sent.append)
         node.store.databases.enter(3).put("k", value)
         run(words, node)
         words.flush()

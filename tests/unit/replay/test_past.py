@@ -50,7 +50,7 @@ def test_entries_come_once_in_the_order_of_the_log(tmp_path: Path) -> None:
     wanted = [(index, 1 if index < 70 else 2) for index in range(1, 121)]
     assert entries(past) == wanted
     assert entries(past, 100) == wanted[100:]
-    assert past.ended == ""
+    assert past.read_error == ""
 
 
 def test_the_log_goes_on_from_those_snapshots_that_it_reaches(tmp_path: Path) -> None:
@@ -59,12 +59,13 @@ def test_the_log_goes_on_from_those_snapshots_that_it_reaches(tmp_path: Path) ->
     for index in (20, 200, 250):
         snapshot(tmp_path, index)
     snapshot(tmp_path, 260, cluster=5)
-    assert [place.index for place in NodeHistory([str(tmp_path)]).places()] == [0, 20, 200, 250]
+    starts = NodeHistory([str(tmp_path)]).starting_points()
+    assert [start.index for start in starts] == [0, 20, 200, 250]
     wal.compact(201)
     wal.delete_old()
     wal.close()
     past = NodeHistory([str(tmp_path)])
-    assert [place.index for place in past.places()] == [200, 250]
+    assert [start.index for start in past.starting_points()] == [200, 250]
     assert [index for index, _ in entries(past, 250)] == list(range(251, 301))
 
 
@@ -93,7 +94,7 @@ def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> No
     path.write_bytes(data)
     past = NodeHistory([str(path)])
     assert [index for index, _ in entries(past)] == list(range(1, 10))
-    assert "is incomplete" in past.ended
+    assert "is incomplete" in past.read_error
 
 
 HARMS = {
