@@ -37,6 +37,7 @@ The modules
       rewind            plans and replays the way to an earlier moment
       timeline          gives a history's entries their wall-clock times
     log                 the command, which helps to find that moment
+      effective         leaves out the entries that the nodes skipped
       arguments         shows calls to machines without their secrets
 
     importer            the `import` command

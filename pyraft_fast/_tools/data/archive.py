@@ -165,11 +165,16 @@ class ArchiveHistory(History):
     def entries(self, after: int) -> Iterator[bytes]:
         self.read_error = ""
         for file in Archive(self._folder).entries:
+            if file.last <= after:
+                continue
             try:
-                for record in file.read() if file.last > after else ():
-                    if (index := header(record).index) > after:
+                for record in file.read():
+                    index = header(record).index
+                    if index > after:
                         yield record
-                        after, self.read_error = index, ""  # callers see the cause of a gap first
-            except StorageError as error:  # an overlapping file may have the same entries
+                        after = index
+                        self.read_error = ""  # the caller has now seen it, along with the gap
+            except StorageError as error:
+                # Carry on, since an overlapping file may have the same entries.
                 self.read_error = str(error)
                 self.warnings.append(self.read_error)

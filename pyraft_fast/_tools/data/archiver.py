@@ -37,7 +37,7 @@ from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX, MIB
 from pyraft_fast._commands.state.agreement import AGREE
 from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import raw
-from pyraft_fast._native._entry import header, records
+from pyraft_fast._native._entry import Header, header, records
 from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._server.process.startup import make_folder
 from pyraft_fast._server.sharding.backups import marks_part
@@ -69,6 +69,10 @@ FULL_ADVICE: Final = "Free some space, or start this command again with a shorte
 SHORTER_LOG: Final = (
     "its log ends at entry {}. If that lasts, it has lost entries: keep this archive, and start "
     "this command again with a new folder"
+)
+OTHER_LOG: Final = (
+    "the cluster's log does not continue the one in {}, as after a restore or a recovery. Keep "
+    "that archive, and name a new folder"
 )
 FILE_BYTES: Final = 16 * MIB  # a file of entries is closed past this
 MERGE_FILES: Final = 600  # small files that become one
@@ -104,16 +108,35 @@ def locked(folder: str) -> Iterator[None]:
         yield
 
 
-def _restorable(archive: Archive) -> tuple[int, float]:
-    """Return the last entry that a restore reaches, and the age in seconds of that state's files.
+def _newest_entry(archive: Archive) -> tuple[int, int, int]:
+    """Return the index, term and time of the entry to continue from. Unknown values are 0.
 
-    The age is 0 if it is not known.
+    If the newest file is damaged, we stop before the damage, so that the rest is fetched again.
+    """
+    if not archive.entries:
+        return 0, 0, 0
+    newest = max(archive.entries, key=lambda file: file.last)
+    found = newest.first - 1, 0, 0
+    with contextlib.suppress(StorageError):
+        for head in map(header, newest.read()):
+            found = head.index, head.term, head.time_ms
+    return found
+
+
+def _restorable(archive: Archive) -> tuple[int, float]:
+    """Return the last entry that a restore reaches, and how many seconds ago it was stored.
+
+    This goes by the files' names, from the newest snapshot on. Without a snapshot, all entries
+    count. The age is 0 if it is not known.
     """
     paths = [backup.path for backup in archive.backups[-1:]]
     reached = archive.backups[-1].last if paths else 0
     for file in archive.entries:
-        if file.first - 1 <= reached < file.last or not archive.backups:
-            paths[1:], reached = [file.path], file.last
+        has_next_entry = file.first <= reached + 1 <= file.last
+        if has_next_entry or not archive.backups:
+            paths = [*paths[:1], file.path]
+            reached = file.last
+
     with contextlib.suppress(OSError, ValueError):
         return reached, max(0.0, time.time() - max(map(os.path.getmtime, paths)))
     return reached, 0.0
@@ -125,35 +148,41 @@ class Archiver:
     def __init__(
         self, client: Client, folder: str, keep_seconds: float, say: Callable[[str], None]
     ) -> None:
-        self._client, self._folder, self._keep_seconds = client, folder, keep_seconds
+        self._client = client
+        self._folder = folder
+        self._keep_seconds = keep_seconds
         self._say = say
-        archive = Archive(folder)
-        self.cluster = archive.cluster
-        self.last = self._term = self._time_ms = 0  # of the newest entry; a term of 0 is unknown
-        self._matched_at = -math.inf  # when the cluster last had that entry
-        if archive.entries:
-            with contextlib.suppress(StorageError):  # what is damaged is fetched again
-                newest = max(archive.entries, key=lambda file: file.last)
-                self.last = newest.first - 1
-                for head in map(header, newest.read()):
-                    self.last, self._term, self._time_ms = head.index, head.term, head.time_ms
-        self._snapshot_index = archive.backups[-1].last if archive.backups else 0
-        self._needed_index = 0  # a snapshot must reach this entry; 0 before the first answer
-        self._first_index = 0  # after which the entries of a new archive begin
-        self._barrier_index = 1  # until one reaches this entry, the newest moment is lost
-        self._has_seen_groups = False  # a restore refuses the data of just one
         self._inspector = Inspector(self._keep_up)
-        self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
-        self._snapshot_at = self._paused_until = self._poll_at = self._tidy_at = 0.0
-        self._pause_seconds = PAUSE_SECONDS
+        archive = Archive(folder)
+        self.cluster = archive.cluster  # its id, or "" while the archive is new
+
+        # The log. A term of 0 means that we know only the index of the newest entry.
+        self.last, self._term, self._time_ms = _newest_entry(archive)
+        self._matched_at = -math.inf  # when the cluster was last seen to have that entry
+        self._first_index = 0  # the entries of a new archive begin after this one
         self._unmerged: list[tuple[bytes, bytes]] = []  # the entries and outcomes of small files
-        self._clock_ms = 0  # of the cluster's log, at the last poll
-        self._awaited = ""  # what keeps entries from being added
-        # When a restore last would have had every write. A restart must not reset the lag.
+        self._clock_ms = 0  # the time of the cluster's log, at the last poll
+        self._awaited = ""  # what keeps entries from being added, such as "disk space"
+
+        # Snapshots. We fetch one while the newest is below `_needed_index`, which is 0 until the
+        # cluster's first answer. Below `_barrier_index`, the archive is not even restorable.
+        self._snapshot_index = archive.backups[-1].last if archive.backups else 0
+        self._needed_index = 0
+        self._barrier_index = 1
+        self._has_seen_groups = False  # if so, a snapshot may hold only one group's keys
+        self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
+
+        # When each task is due, on the monotonic clock. The pause spaces out snapshots.
+        self._poll_at = self._tidy_at = self._snapshot_at = self._paused_until = 0.0
+        self._pause_seconds = PAUSE_SECONDS
+
+        # Metrics. `current_at` is the last time at which a restore would have had every write.
+        # A restart must not reset that lag, so it starts from the age of the files. If those have
+        # a gap, `_gap_index` holds it back even before `_inspect` has set a barrier.
         reached, age_seconds = _restorable(archive)
         self.current_at = time.monotonic() - age_seconds
-        self._gap_index = self.last if reached < self.last else 0  # until `_inspect` has seen it
-        self.lost_at = 0.0  # when some moments were last found to be lost, in Unix time
+        self._gap_index = self.last if reached < self.last else 0
+        self.lost_at = 0.0  # when a gap or a lost file was last found, in Unix time
         if archive.entries and not archive.backups:
             say("warning: the archive has no snapshot, so no earlier moment can be restored")
             self.lost_at = time.time()
@@ -179,7 +208,8 @@ class Archiver:
         try:
             self._poll()
         except Unavailable as error:
-            if not self._needed_index:
+            has_ever_answered = self._needed_index > 0
+            if not has_ever_answered:
                 raise
             self._wait_for("the cluster", str(error))
             self._inspect()
@@ -188,26 +218,34 @@ class Archiver:
             if error.errno not in FULL:
                 raise
             self._wait_for("disk space", f"{error}. {FULL_ADVICE}")
-            self._poll_at, self._tidy_at = time.monotonic() + FULL_SECONDS, 0.0
+            self._poll_at = time.monotonic() + FULL_SECONDS
+            self._tidy_at = 0.0  # removing obsolete files may make room
+
+        # Remove files only after the poll, which has shown that the archive is this cluster's.
         now = time.monotonic()
-        # Only now is it known that this is the cluster's archive, and not one to be left alone.
         if now >= self._tidy_at:
             self._tidy_at = now + TIDY_SECONDS
             self._tidy()
         if self._awaited:
             return
-        if self._log_bytes_left < 0 or now >= self._snapshot_at:
+
+        is_routine_snapshot_due = self._log_bytes_left < 0 or now >= self._snapshot_at
+        if is_routine_snapshot_due:
             self._needed_index = max(self._needed_index, self.last)
         if self._snapshot_index < self._needed_index and now >= self._paused_until:
-            try:
-                self._fetch_snapshot()
-                self._pause_seconds = PAUSE_SECONDS
-            except RaftException as error:
-                self._pause_seconds = min(2 * self._pause_seconds, PAUSE_SECONDS_MAX)
-                self._say(f"warning: no snapshot; next try in {self._pause_seconds:g} s: {error}")
-                known = self._client._cluster
-                known.leave(known.current)  # that node's disk may be too full for one
-            self._paused_until = time.monotonic() + self._pause_seconds
+            self._try_snapshot()
+
+    def _try_snapshot(self) -> None:
+        """Fetch a snapshot. After a failure, back off, and turn to another node."""
+        try:
+            self._fetch_snapshot()
+            self._pause_seconds = PAUSE_SECONDS
+        except RaftException as error:
+            self._pause_seconds = min(2 * self._pause_seconds, PAUSE_SECONDS_MAX)
+            self._say(f"warning: no snapshot; next try in {self._pause_seconds:g} s: {error}")
+            nodes = self._client._cluster
+            nodes.leave(nodes.current)  # this node's disk may be too full for a snapshot
+        self._paused_until = time.monotonic() + self._pause_seconds
 
     def _wait_for(self, what: str, why: str) -> None:
         """Record that no entries can be added for now. Warn only when the obstacle changes."""
@@ -260,49 +298,75 @@ class Archiver:
                 self._poll()
 
     def _poll(self) -> None:
+        """Store the entries that were committed since the last poll. Raises RaftException."""
         self._poll_at = time.monotonic() + POLL_SECONDS
-        # This also leaves a node that is cut off from the others.
+
+        # A node that is cut off from the others would report no new entries forever. It cannot
+        # answer this linearizable read, so the client moves on to another node.
         self._clock_ms = self._client.command("RAFT.CLOCK")
-        data, last, term, time_ms = bytearray(), self.last, self._term, self._time_ms
-        while len(data) < FILE_BYTES:
-            cluster, commit, term_there, pieces = self._client.command("RAFT.ENTRIES", last + 1)
-            is_other, has_forked = cluster != (self.cluster or cluster), 0 < term != term_there > 0
-            if is_other or has_forked or (commit >= last == self.last and self._was_rewritten()):
-                raise (OtherCluster if is_other else StorageError)(
-                    f"the cluster's log does not continue the one in {self._folder}, as after a "
-                    "restore or a recovery. Keep that archive, and name a new folder"
-                )
-            self.cluster, self._needed_index = cluster, self._needed_index or commit
-            if not (pieces and last):
-                break
-            more = b"".join(map(raw, pieces))
-            for record in records(more, 0, 1):
-                head = header(record)
-                last, term, time_ms = head.index, head.term, head.time_ms
-                # A restore cannot cross a repair, and runs only one version of a program.
-                if system_commands(record, REPAIR) or system_commands(record, AGREE):
-                    self._require_snapshot(last)
-                if system_commands(record, GROUPS_ENTRY):
-                    self._has_seen_groups = True
-                    self._require_snapshot(last)
-            data += more
-            if last >= commit:
-                break
-        else:
-            self._poll_at = 0.0
-        if data:
-            self._add(bytes(data), self._fetch_outcomes(self.last + 1, last), last)
-            self.last, self._term, self._time_ms = last, term, time_ms
-        elif commit > last:
-            self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
-        elif commit < last:
+
+        data, newest, commit = self._fetch_entries()
+        if newest is not None:
+            self._add(data, self._fetch_outcomes(self.last + 1, newest.index), newest.index)
+            self.last, self._term, self._time_ms = newest.index, newest.term, newest.time_ms
+        elif commit > self.last:
+            # The archive is new, or the node has dropped the next entry. If we already have a
+            # later snapshot, the node's log may still lead on from that.
+            self._skip_to(self._snapshot_index if self._snapshot_index > self.last else commit)
+        elif commit < self.last:
             self._wait_for("the cluster", SHORTER_LOG.format(commit))
             return
+
         if self.last >= commit and self.is_restorable() and self._snapshot_index >= self._gap_index:
             self.current_at = time.monotonic()
         if self._awaited:
             self._say(f"the wait for {self._awaited} is over")
             self._awaited = ""
+
+    def _fetch_entries(self) -> tuple[bytes, Header | None, int]:
+        """Download the entries after `self.last`, until they fill a file.
+
+        Returns their records, the last one's header if there are any, and the node's commit index.
+        A new archive gets none, since it begins with a snapshot.
+        """
+        data = bytearray()
+        newest = None
+        last, term = self.last, self._term
+        while len(data) < FILE_BYTES:
+            cluster, commit, term_there, pieces = self._client.command("RAFT.ENTRIES", last + 1)
+
+            # As in Raft's own consistency check, the node names the term of the preceding entry.
+            if self.cluster and cluster != self.cluster:
+                raise OtherCluster(OTHER_LOG.format(self._folder))
+            has_other_term = term > 0 and term_there > 0 and term != term_there
+            is_first_request = last == self.last
+            if has_other_term or (is_first_request and commit >= last and self._was_rewritten()):
+                raise StorageError(OTHER_LOG.format(self._folder))
+
+            self.cluster = cluster
+            self._needed_index = self._needed_index or commit
+            if not pieces or last == 0:
+                break
+
+            more = b"".join(map(raw, pieces))
+            for record in records(more, 0, 1):
+                newest = header(record)
+                last, term = newest.index, newest.term
+                self._note_barrier(record, last)
+            data += more
+            if last >= commit:
+                break
+        else:
+            self._poll_at = 0.0  # more entries are waiting
+        return bytes(data), newest, commit
+
+    def _note_barrier(self, record: bytes, index: int) -> None:
+        """Require a snapshot if this entry is a repair, an agreement, or concerns groups."""
+        if system_commands(record, REPAIR) or system_commands(record, AGREE):
+            self._require_snapshot(index)
+        if system_commands(record, GROUPS_ENTRY):
+            self._has_seen_groups = True
+            self._require_snapshot(index)
 
     def _was_rewritten(self) -> bool:
         """Whether the node has another entry in the place of our last one, judging by its time.

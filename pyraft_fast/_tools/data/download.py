@@ -47,7 +47,12 @@ def describe(meta: Meta, size_bytes: int, contents: str = "the data") -> str:
 
 
 def count_contents(path: str) -> str:
-    """Count a backup's keys and items as `status` does. Its header counts our own records too."""
+    """Say how many keys and items of machines a backup has, counted as `status` counts them.
+
+    The count in the file's header would not do, since it includes the node's own bookkeeping.
+    """
+    # Count by store. A store's *title* is a database's number, a machine's name for its single
+    # fields, or a name such as "orders.items" for one of its dicts. Only dicts have items.
     counts: Counter[int | str] = Counter()
     title: int | str = 0
     timers: set[str] = set()  # their titles, which the catalog has from level 10

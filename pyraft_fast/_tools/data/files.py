@@ -119,10 +119,15 @@ def _read_rdb(name: str, file: BinaryIO, step: str, show: Show) -> Iterator[Entr
             yield entry
     except BadPayload as error:
         raise DamagedFile(f"{name} cannot be read at offset {reader.place}: {error}") from None
+    _verify_checksum(name, file, reader.place)
+
+
+def _verify_checksum(name: str, file: BinaryIO, end: int) -> None:
+    """Raise DamagedFile if an RDB's checksum, at offset `end`, does not match the bytes before."""
     file.seek(0)
     head = file.read(HEAD_BYTES)
     check = crc64(head)
-    while piece := file.read(min(MIB, reader.place - file.tell())):
+    while piece := file.read(min(MIB, end - file.tell())):
         check = crc64(piece, check)
     accepted = (UNCHECKED, check.to_bytes(CHECK_BYTES, "little"))
     if head >= CHECKED_VERSION and file.read(CHECK_BYTES) not in accepted:

@@ -13,36 +13,26 @@ from __future__ import annotations
 import argparse
 import json
 import re
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES
-from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader
+from pyraft_fast._commands.state.computed import COMPUTED, PART
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._commands.targets import SYSTEM_TARGET, database_of
 from pyraft_fast._config.flags import tool_parser
-from pyraft_fast._native._entry import (
-    HEADER_SIZE,
-    KIND_COMMANDS,
-    KIND_CONFIG,
-    Header,
-    decode_record,
-)
+from pyraft_fast._native._entry import decode_record
 from pyraft_fast._output.redaction import REDACTED
 from pyraft_fast._server.clients.redaction import quoted, without_secrets
-from pyraft_fast._server.link.members import read_members
-from pyraft_fast._server.writes.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory
 from pyraft_fast._tools.data.arguments import Arguments
-from pyraft_fast._tools.replay.history import History
+from pyraft_fast._tools.data.effective import effective_entries
 
 WORDS_SHOWN: Final = 32
 CHARACTERS_SHOWN: Final = 128  # of one word
-RECENT_RESULTS_MAX: Final = 1024  # more than a stage has in flight
 ZOOKEEPER_HASH: Final = re.compile(r"(?<=:)[A-Za-z0-9+/]{27}=")  # in an identity or an ACL
 DESCRIPTION: Final = """\
 List the writes in a node's folder or an archive, with the index and time of their log
@@ -63,12 +53,12 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     history = timeline.open_history(args.folder, args.nid)
     # `Arguments` reads the log while we are in the middle of it, so it needs a history of its own.
     arguments = Arguments(timeline.open_history(args.folder, args.nid))
-    for entry in _effective(history, args.since):
-        for target, logged in decode_record(entry.record):
-            for place, words in _unwrapped(target, logged):
-                texts = _texts(place, words, arguments)
+    for entry in effective_entries(history, args.since):
+        for logged_target, logged in decode_record(entry.record):
+            for target, words in _unwrapped(logged_target, logged):
+                texts = _texts(target, words, arguments)
                 if args.grep is None or args.grep.search(" ".join(texts)):
-                    put_out((_as_json if args.json else _as_text)(entry, place, texts) + "\n")
+                    put_out((_as_json if args.json else _as_text)(entry, target, texts) + "\n")
     put_out("")
 
     found = [*history.warnings, history.read_error]
@@ -80,64 +70,6 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     return int(bool(problems))
 
 
-def _effective(history: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
-    """The entries with commands. A batch that was logged again is listed only the first time."""
-    sessions = Sessions()
-    is_known = history.first == 1
-    void: set[bytes] = set()  # the ids of results without effect, on which later ones may build
-    recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)  # that took effect
-    spent: deque[bytes] = deque(maxlen=RECENT_RESULTS_MAX)  # states that are surely over
-    for entry in timeline.walk(history, timeline.surely_before(history, since_ms)):
-        head = entry.head
-        if entry.gap:
-            history.warnings.append(entry.gap)
-            again = min((at for at in history.metas if at >= head.index - 1), default=0)
-            if again > head.index:  # a restore needs a snapshot after the gap
-                history.warnings.append(f"nor can entries {head.index} to {again - 1} be restored")
-            is_known = False
-        if (meta := history.metas.get(head.index - 1)) is not None:
-            sessions.replace(meta.sessions)
-            sessions.reject_removed(read_members(meta.membership).removed)
-            is_known = True
-        if head.kind == KIND_CONFIG:
-            sessions.reject_removed(read_members(entry.record[HEADER_SIZE : head.length]).removed)
-        if head.kind != KIND_COMMANDS:
-            continue
-        found = timeline.system_commands(entry.record, COMPUTED)
-        results = [ResultHeader(*words[1:]) for words in found]
-        # A copy of an entry that took effect may be skipped, but its results stand.
-        ids = {header.id for header in results}.difference(old.id for old in results and recent)
-        # Of two results that were computed from one state, only the first can take effect.
-        if any(_is_void(header, head, void) or header.base in spent for header in results):
-            void |= ids
-            continue
-        if results and results[0].batches:
-            verdict = sessions.judge_all(results[0].batches)
-        else:
-            verdict = sessions.judge(head.incarnation, head.start, head.batch)
-        is_second = verdict != FRESH and any(
-            old.base == new.base and old.id != new.id for new in results for old in recent
-        )
-        if is_known and (is_second or verdict in (GAP, STALE)):
-            void |= ids
-            continue
-        recent.extend(header._replace(results=b"") for header in results)
-        void.difference_update(header.id for header in results)
-        if verdict == FRESH and is_known:  # whether all parts have arrived, only the data show
-            spent.extend(header.base for header in results if not header.parts)
-        if (verdict == FRESH or not is_known) and entry.wall_ms >= since_ms:
-            yield entry
-
-
-def _is_void(results: ResultHeader, head: Header, void: set[bytes]) -> bool:
-    """Whether an entry certainly has no effect, so that its batch follows again, if at all.
-
-    That is `Results.fits` without the data, which alone show a change outside computed entries.
-    """
-    is_timely = results.since_ms <= head.time_ms and not 0 < results.until_ms <= head.time_ms
-    return results.term != head.term or results.base in void or not is_timely
-
-
 def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:
     """Yield the commands that a client sent, with their targets, for one logged command.
 
@@ -147,8 +79,10 @@ def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
     if (target, words[0]) == (SYSTEM_TARGET, EXEC):
         yield target, words[:1]
         for write in words[2]:
-            has_target = isinstance(write[0], int)
-            yield from _unwrapped(write[0] if has_target else 0, write[has_target:])
+            if isinstance(write[0], int):  # the write names its own target
+                yield from _unwrapped(write[0], write[1:])
+            else:
+                yield from _unwrapped(0, write)
     elif target == SYSTEM_TARGET and words[0] in (COMPUTED, PART):
         return  # the results of the calls to machines that follow
     elif is_wrapped(words):

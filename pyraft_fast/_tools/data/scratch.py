@@ -34,6 +34,10 @@ KEYLESS: Final = frozenset(
 TIMED: Final = frozenset({"xclaim", "xgroup"})  # these record when a consumer was active
 
 
+def _key_position(name: str) -> int:
+    return 2 if name in KEY_SECOND else 1
+
+
 class Scratch:
     """A private data set, which our own command handlers accept in place of a node.
 
@@ -104,7 +108,7 @@ class Scratch:
             return
 
         # These commands need the real time, at which the key may have expired. Hide its deadline.
-        store, key = node.store, words[1 + (name in KEY_SECOND)]
+        store, key = node.store, words[_key_position(name)]
         deadline, store.now_ms = store.deadlines.get(key), self._now_ms
         store.clear_ttl(key)
         try:
@@ -120,7 +124,7 @@ class Scratch:
         The first reason stays, since later commands may fail only because of the placeholder.
         """
         name = words[0].lower()
-        at = 1 + (name in KEY_SECOND)
+        at = _key_position(name)
         data = self.store.databases.enter(self.database).data
         if name in KEYLESS or at >= len(words):
             self._skipped.setdefault(name, reason)

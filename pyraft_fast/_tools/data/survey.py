@@ -31,7 +31,7 @@ class Survey:
     def __init__(self, named: ParsedAddresses) -> None:
         self._named = named
         self._clusters: dict[Address, str] = {}  # "" for a node that cannot say now
-        if named.members[1:]:
+        if len(named.members) > 1:
             with ThreadPoolExecutor() as pool:
                 found = zip(named.members, pool.map(self._ask, named.members), strict=True)
                 self._clusters = {node: cluster for node, cluster in found if cluster is not None}
@@ -69,11 +69,13 @@ class Survey:
 
         A node whose cluster is unknown is the last resort. Returns False if no node qualifies.
         """
-        nodes = [node for node, own in self._clusters.items() if own in ("", cluster or own)]
+        known = [node for node, own in self._clusters.items() if own and cluster in ("", own)]
+        unknown = [node for node, own in self._clusters.items() if not own]
+        nodes = known + unknown
         if cluster:
             client._cluster.binding = ClusterBinding(cluster)
         if nodes:
-            client._cluster.current = min(nodes, key=lambda node: not self._clusters[node])
+            client._cluster.current = nodes[0]
         return bool(nodes)
 
     def check_one_cluster(self) -> None:

@@ -67,7 +67,7 @@ class ImportTarget:
         self._waiting_bytes = self._waiting_words = 0
         self._database = 0  # the database of the queued commands
         self.refusals: dict[tuple[int, str], str] = {}  # reasons, by database and key
-        self.taken = 0
+        self.taken = 0  # how many keys were written
 
     def __enter__(self) -> ImportTarget:
         return self
@@ -132,7 +132,8 @@ class ImportTarget:
         if version_of(payload) not in VERSIONS:
             self.refuse(database, key, f"RDB version {version_of(payload)} is not supported")
         elif (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
-            self._restore(database, key, end_ms, payload, 1 if is_string else len(payload) // 2)
+            estimated_words = 1 if is_string else len(payload) // 2
+            self._restore(database, key, end_ms, payload, estimated_words)
         else:
             try:
                 record = restore_record(payload)
@@ -157,12 +158,12 @@ class ImportTarget:
 
     def send(self, database: int, command: list[Any]) -> None:
         """Queue an idempotent command whose first argument is a key."""
-        is_full = len(self._waiting) >= BATCH_COMMANDS or self._waiting_bytes >= BATCH_BYTES
-        if (
-            is_full
+        is_full = (
+            len(self._waiting) >= BATCH_COMMANDS
+            or self._waiting_bytes >= BATCH_BYTES
             or self._waiting_words >= thresholds.imported_words_max
-            or database != self._database
-        ):
+        )
+        if is_full or database != self._database:
             self.flush()
         self._database = database
         self._waiting.append(command)

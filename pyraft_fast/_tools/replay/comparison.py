@@ -29,6 +29,7 @@ from pyraft_fast._tools.replay.differences import (
     keys_apart,
 )
 from pyraft_fast._tools.replay.history import NodeHistory, StartingPoint
+from pyraft_fast._tools.replay.player import ReplaySummary
 from pyraft_fast._tools.replay.program import ReplayProgram
 from pyraft_fast._tools.replay.states import blocks, differing, snapshot_checksums
 from pyraft_fast.errors import ConfigError
@@ -41,6 +42,15 @@ COPY_ADVICE: Final = (
     "newest snapshot"
 )
 Values: TypeAlias = Callable[[list[Any]], list[Held]]
+
+
+class LastWriter(NamedTuple):
+    """A row of `Trace.writers`: a key, and the command that probably wrote it last."""
+
+    key: Any
+    name: str  # of the command, or "" if none is known
+    entry_index: int
+    command: str  # with its arguments
 
 
 class Example(NamedTuple):
@@ -74,7 +84,7 @@ class Verdict:
 
     program: str
     start: StartingPoint
-    summary: dict[str, Any]
+    summary: ReplaySummary
     before: str = ""
     unknown: list[str] = field(default_factory=list)
     commands: dict[str, CommandDifferences] = field(default_factory=dict)  # with a different effect
@@ -110,7 +120,8 @@ def with_snapshot(history: NodeHistory, program: str) -> Verdict:
     if keys:
         with ReplayProgram(program, history) as player:
             player.ask("trace", start, target.index, [], keys[:KEYS_MAX])
-            _, writers = player.value()
+            _, rows = player.value()
+            writers = [LastWriter(*row) for row in rows]
             verdict.keys = _by_writer(
                 writers, lambda some: held_in(target.path, some), player.held, player.plain_bytes()
             )
@@ -143,34 +154,42 @@ def with_program(history: NodeHistory, before: str, after: str) -> Verdict:
     start = next(iter(history.starting_points()), None)
     if start is None:
         raise ConfigError(f"the log does not continue from any available snapshot: {COPY_ADVICE}")
+
+    # The first pass finds the runs that differ, and the keys that differ in the end.
     with _both(history, before, after) as (old, new):
         _ask(old, new, "checksums", start, sys.maxsize)
         runs = _differing_runs(old.blocks(), new.blocks())
-        unknown = list(old.value()["missing"])
-        verdict = Verdict(new.name, start, new.value(), old.name, unknown)
+        old_summary, _ = old.value()
+        summary, counts = new.value()
+        verdict = Verdict(new.name, start, summary, old.name, list(old_summary["missing"]))
         _check_ran(verdict)
         _ask(old, new, "state")
         keys = differing(old.blocks(), new.blocks())
     verdict.keys_total = len(keys)
     if not (runs or keys):
         return verdict
+
+    # The second pass collects examples of both.
     with _both(history, before, after) as (old, new):
         wanted = [number for run in runs.values() for number in run.numbers]
         _ask(old, new, "trace", start, sys.maxsize, wanted, keys[:KEYS_MAX])
-        (seen, writers), (seen_now, writers_now) = old.value(), new.value()
-        totals = list(verdict.summary["counts"].items())
+        old_runs, old_writers = old.value()
+        new_runs, new_writers = new.value()
         plain = new.plain_bytes()
-        for at, run in runs.items():
-            name, total = totals[at]
-            examples = [_example(seen[at], seen_now[at], plain) for at in run.numbers]
-            verdict.commands[name] = CommandDifferences(run.count, total, examples)
+
+        names = list(counts)
+        for name_number, run in runs.items():
+            name = names[name_number]
+            examples = [_example(old_runs[at], new_runs[at], plain) for at in run.numbers]
+            verdict.commands[name] = CommandDifferences(run.count, counts[name], examples)
 
         # Blame a key on its last writer in the old program, or else on that in the new one.
-        both = zip(writers, writers_now, strict=True)
-        known = (then if then[1] else now for then, now in both)
-        others = [
-            writer for writer in known if writer[1] not in verdict.commands
-        ]  # those are reported above
+        # Leave it out if that command is reported already.
+        both = zip(
+            map(LastWriter._make, old_writers), map(LastWriter._make, new_writers), strict=True
+        )
+        writers = (then if then.name else now for then, now in both)
+        others = [writer for writer in writers if writer.name not in verdict.commands]
         verdict.keys = _by_writer(others, old.held, new.held, plain)
     return verdict
 
@@ -237,8 +256,8 @@ def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
     _, _, answer_now, held_now = after
     changes = [*answers_apart(answer, answer_now)]
 
-    old = {hashable(key): (changed, digest) for key, changed, digest in held}
-    new = {hashable(key): (changed, digest) for key, changed, digest in held_now}
+    old = {hashable(key): (changed, content) for key, changed, content in held}
+    new = {hashable(key): (changed, content) for key, changed, content in held_now}
     for key in {**old, **new}:
         if key in old and key in new:
             changes += keys_apart(key, old[key][1], new[key][1], plain)
@@ -251,23 +270,22 @@ def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
 
 
 def _by_writer(
-    writers: list[Any], before: Values, after: Values, plain: PlainBytes
+    writers: list[LastWriter], before: Values, after: Values, plain: PlainBytes
 ) -> dict[str, CommandDifferences]:
     """Group the keys that differ in the end by the command that wrote them last.
 
-    `writers` are rows of `Trace.writers`. `before` and `after` fetch values from the two states,
-    which we do only for the keys that become examples.
+    `before` and `after` fetch values from the two states, which we do only for the examples.
     """
     found: dict[str, CommandDifferences] = {}
-    chosen: list[Any] = []
+    chosen: list[LastWriter] = []
     for writer in writers:
-        row = found.setdefault(writer[1], CommandDifferences())
+        row = found.setdefault(writer.name, CommandDifferences())
         row.count += 1
         if row.count <= EXAMPLES:
             chosen.append(writer)
 
-    keys = [hashable(key) for key, *_ in chosen]
+    keys = [hashable(writer.key) for writer in chosen]
     for writer, key, old, new in zip(chosen, keys, before(keys), after(keys), strict=True):
-        _, name, index, command = writer
-        found[name].examples.append(Example(index, command, [*keys_apart(key, old, new, plain)]))
+        changes = [*keys_apart(key, old, new, plain)]
+        found[writer.name].examples.append(Example(writer.entry_index, writer.command, changes))
     return found

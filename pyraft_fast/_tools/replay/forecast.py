@@ -67,65 +67,94 @@ def forecast(
     `store` holds the backup, and is migrated in place.
     """
     changes, warnings, unavailable = _handlers(store, machines, offers, rollout or HandlerRollout())
-    refused: list[str] = []
-    level = max(store.level, LEVEL_MIN)
-    if not is_converting(store):  # the level rises only after that
-        store.agree(store.agreement._replace(level=level))
+
+    # As in a cluster, the level stays as it is while a machine's items are being converted.
+    if not is_converting(store):
+        _raise_level(store)
     for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
         changes.append(f"{name} is not in this program; its data stay")
-    questions = machines.questions()  # before the catalog records this program
+
+    # Migrating overwrites the catalog, so all comparisons with the running release come first.
+    # The questions concern fields that the program removes and adds without saying what it means.
+    questions = machines.questions()
+    failures: list[str] = []
     for lineage in machines.in_order():
         if not lineage.entry.version and not lineage.version:
             changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
         removals, notes = _evolution(lineage)
         notes += [*advice.misread_calls(lineage), *_unfilled(lineage)]
-        generated = (
-            f"{lineage.name} has a new field with a generated default, so reads of old items wait "
-            "until it is stored. If they may share one value, use `Stored(missing=...)`"
-        )
-        is_filling = False
         try:
-            for words in machines.local_entries(lineage):
-                if words[3] in ("switched", "replace"):
-                    store.agree(store.agreement._replace(level=level))
-                    changes += _migration(lineage)
-                    notes += advice.unconverted(lineage.next or lineage.newest)
-                elif words[3] == "fill" and not (is_filling or lineage.next):
-                    is_filling = True  # ask once, since the answer may take a pass over all items
-                    notes += [generated] if lineage.newest.awaits_defaults() else []
-                machines.apply(None, words)
+            _migrate(store, machines, lineage, changes, notes)
         except CommandError as error:
-            refused.append(str(error))
+            failures.append(str(error))
         else:
             changes += removals
             warnings += [*notes, *advice.stopped_timers(lineage), *_duplicates(lineage)]
             warnings += _unreadable(lineage)
-    if not refused:  # a refusal has the more exact advice
-        refused = questions
-    refused = [*unavailable, *refused, *machines.misfit_timers()]
+
+    # A failure's message has more exact advice than the questions have.
+    refused = [*unavailable, *(failures or questions), *machines.misfit_timers()]
     return {"changes": changes, "warnings": warnings, "refused": refused}
 
 
+def _raise_level(store: Store) -> None:
+    """Bring an old backup to the lowest level of built-in behaviour at which new writes run."""
+    store.agree(store.agreement._replace(level=max(store.level, LEVEL_MIN)))
+
+
+def _migrate(
+    store: Store, machines: Registry, lineage: Lineage, changes: list[str], warnings: list[str]
+) -> None:
+    """Apply the commands that a leader would log for one machine, and add to both lists.
+
+    Raises CommandError if a cluster would refuse the release.
+    """
+    is_filling = False
+    for words in machines.local_entries(lineage):
+        step = words[3]
+        if step in ("switched", "replace"):  # either puts the next version into effect
+            _raise_level(store)
+            changes += _migration(lineage)
+            warnings += advice.unconverted(lineage.next or lineage.newest)
+        elif step == "fill" and not (is_filling or lineage.next):
+            is_filling = True  # ask only once, since the answer may take a pass over all items
+            if lineage.newest.awaits_defaults():
+                warnings.append(
+                    f"{lineage.name} has a new field with a generated default, so reads of old "
+                    "items wait until it is stored. If they may share one value, use "
+                    "`Stored(missing=...)`"
+                )
+        machines.apply(None, words)
+
+
 def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
-    """The removals and renamings of a release, and the values that the running one cannot read."""
+    """Compare a machine's newest release with the catalog. Return the changes and the warnings.
+
+    The changes are removed and renamed fields. A field that is merely removed from its class keeps
+    its data. They are deleted only if the class also names it in `drops`.
+    """
     entry, release, name = lineage.entry, lineage.newest, lineage.name
     fields = entry.schema if entry.version == release.version else ()
     found = [release.evolution(field, entry) for field in fields]
     removed = [path for one in found for path in one.removed]
-    if not fields:  # a migration is not compared field by field, but it deletes these too
+
+    # A new version is not compared field by field, but its `drops` delete data all the same.
+    if not fields:
         stored = {path for pair in entry.schema.items() for path in record_fields(*pair)}
         removed = sorted(release.dropped.keys() & (stored - entry.removed.keys()))
+
     removals = [
         f"deletes {name}.{path}" for path in (*entry.removed, *removed) if path in release.dropped
     ]
     removals += [
         f"removes {name}.{path}; its data stay" for path in removed if path not in release.dropped
     ]
-    idle = release.dropped.keys() - {*entry.removed, *removed}
+
+    unknown_drops = release.dropped.keys() - {*entry.removed, *removed}
     notes = [
         f"drops names {path}, but {name} knows no removed field there. It is misspelled, or "
         "deleted already, or from a release that was rolled back before all nodes had it"
-        for path in sorted(idle)
+        for path in sorted(unknown_drops)
     ]
     notes += [
         f"{name}.{field} must stay empty during the rollout: if the running release sets a timer, "
@@ -139,6 +168,7 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
         if field not in release.shape.steps or fields
         for renaming in renamings(old, release.labels.get(field, {}))
     ]
+
     return removals, notes + [
         f"{name}.{note}; the running release cannot read such values, in the rollout or after a "
         "rollback"

@@ -16,7 +16,7 @@ import threading
 import traceback
 from collections import Counter
 from multiprocessing.connection import Connection
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, TypedDict
 
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.targets import SYSTEM_TARGET
@@ -39,12 +39,34 @@ from pyraft_fast._tools.replay.states import blocks, store_checksums
 from pyraft_fast._tools.replay.tracer import Checksums, Trace, Tracer
 from pyraft_fast.errors import CommandError, DamagedFile, RaftException, broken
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.node import RaftNode
 
 READY: Final = b"ready"  # the program has reached the start of its node
 END: Final = b""  # follows the last block
 # An incarnation that no entry has, so that none is taken for the player's own. 0 would not do,
 # because a leader logs entries without a session under it.
 NO_NODE: Final = 2**64 - 1
+
+
+class ReplaySummary(TypedDict):
+    """The player's report on one replay. Commands are given by name."""
+
+    index: int  # the last entry that was applied
+    goes_on: bool  # the log has entries after the last one that was asked for
+    read_error: str  # why the log ended early, if it did
+    commands: int  # how many ran, without the nodes' own
+    repairs: list[int]  # the entries at which nodes took another node's data
+    has_results: bool  # the data include results of machines' writes
+
+    missing: dict[str, int]  # the log has these commands, so many times, but the program does not
+    failures: dict[str, int]  # their handlers raised, so many times
+    surely_edited: list[str]  # their code differs from the code that wrote the log
+    changed: list[str]  # code that they may depend on differs
+    superseded: list[str]  # the program also has a newer version of them, which did not run
+
+    differing_index: int  # the first entry whose outcome is not the recorded one, or 0
+    differing: list[str]  # the commands of that entry
+    unchecked_count: int  # how many entries have an outcome that was not recorded
 
 
 class _ReplayApplier(Applier):
@@ -84,7 +106,7 @@ class _ReplayApplier(Applier):
         return [
             key
             for key, version in sorted(self._versions.used.items())
-            if any(meaning.version > version for meaning in offers.get(key, ()))
+            if any(offer.version > version for offer in offers.get(key, ()))
         ]
 
     def find_command(self, target: int, words: Any) -> Any:
@@ -121,6 +143,8 @@ class Player(Engine):
     uses_folder = False
     history: History
     pipe: Connection
+    _host: RaftNode
+    _applier: _ReplayApplier  # of the latest replay
 
     def start(self) -> None:
         """Answer queries until the parent is done, then exit without returning to the program."""
@@ -142,8 +166,7 @@ class Player(Engine):
 
     def answer_save(self, path: str) -> None:
         """Write the data as a snapshot, after `run`. Sends an error's text, or ""."""
-        service: Any = self._service
-        meta = service.shard.applier.meta(self.history.members.cluster)
+        meta = self._applier.meta(self.history.members.cluster)
         try:
             write_snapshot(path, meta, self._host.store.dump_items())
         except RaftException as error:
@@ -152,13 +175,13 @@ class Player(Engine):
             self._send("")
 
     def answer_checksums(self, start: list[Any], until: int) -> None:
-        """Replay, and send the checksums of every command in blocks."""
+        """Replay. Send each command's checksums in blocks, then the summary and counts by name."""
         store = self._host.store
-        words = Checksums(store, self.pipe.send_bytes)
-        summary = self._play(start, until, Tracer(store, words))
-        words.flush()
+        checksums = Checksums(store, self.pipe.send_bytes)
+        summary = self._play(start, until, Tracer(store, checksums))
+        checksums.flush()
         self.pipe.send_bytes(END)
-        self._send({**summary, "counts": words.counts()})
+        self._send([summary, checksums.counts()])
 
     def answer_trace(
         self, start: list[Any], until: int, numbers: list[int], keys: list[Any]
@@ -171,7 +194,7 @@ class Player(Engine):
 
     def answer_forecast(self, path: str, report: dict[str, Any]) -> None:
         """Load a backup, and send the `forecast` for it. `report` is the reply to RAFT.VERSIONS."""
-        host: Any = self._host
+        host = self._host
         for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
             continue
         functions = Functions(host.worker_map)
@@ -187,8 +210,8 @@ class Player(Engine):
 
     def answer_plain_bytes(self) -> None:
         """Send the machine fields that hold raw bytes instead of msgpack."""
-        machines = getattr(self._host, "machines", ())
-        self._send([start for kind in machines for start in shape_of(kind).plain_bytes])
+        machines = self._host.machines
+        self._send([field for kind in machines for field in shape_of(kind).plain_bytes])
 
     def answer_held(self, keys: list[Any]) -> None:
         """Send the values of these keys."""
@@ -197,7 +220,7 @@ class Player(Engine):
     def _send(self, answer: Any) -> None:
         self.pipe.send_bytes(packb(answer))
 
-    def _play(self, start: list[Any], until: int, running_digest: RunningDigest) -> dict[str, Any]:
+    def _play(self, start: list[Any], until: int, running_digest: RunningDigest) -> ReplaySummary:
         """Load a starting point, and apply the log up to entry `until`, a gap or its end.
 
         The applier passes commands through `running_digest`, which lets a `Tracer` observe them.
@@ -254,7 +277,7 @@ class Player(Engine):
         service.shard.versions.accepts_changes = True
         service.shard.versions.refresh()
         applier = _ReplayApplier(service, running_digest)
-        service.shard.applier = applier
+        self._applier = service.shard.applier = applier
         self._service, self._ident = service, threading.get_ident()
         return applier
 

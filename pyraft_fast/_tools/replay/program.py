@@ -204,37 +204,51 @@ def _run_module(name: str) -> list[object]:
     raise SystemExit(f"found no node in the package {name}; name it, as in {name}.state:node")
 
 
+def _run_program(words: list[str], identity: list[str]) -> list[object]:
+    """Run a program as Python would, and return the objects among which its node may be."""
+    is_module = words[0] == "-m"
+    name, *own_flags = words[1:] if is_module else words
+    is_file = not is_module and os.path.isfile(name)
+    folder = os.path.dirname(os.path.abspath(name)) if is_file else os.getcwd()
+    if not (is_file or is_module) and (located := _locate_module(name)):
+        folder, name = located
+        is_module = True
+
+    # Replace the folder that Python has added for our own script with the program's.
+    if not getattr(sys.flags, "safe_path", False):  # with that flag, it has added none
+        del sys.path[0]
+    sys.path.insert(0, folder)
+
+    # A program takes its node's flags from the command line, or from an environment variable.
+    sys.argv = [name, *identity, *own_flags]
+    vars(raft)["_flags_in"] = lambda variable: identity
+
+    if is_file:
+        return [*runpy.run_path(name, run_name="__main__").values()]
+    if is_module:
+        return _run_module(name)
+    return [pkgutil.resolve_name(name)]
+
+
 def _run_child(words: list[str], identity: list[str], output: str) -> NoReturn:
-    """Run the program in this process, then exit."""
+    """Run the program in the forked child, with the node's flags `identity`.
+
+    The child has a copy of the tool's stack, so it must exit here, whatever the program raises.
+    """
     status = 1
     try:
-        for number, path, flags in ((0, os.devnull, os.O_RDONLY), (1, output, WRITING)):
-            os.dup2(os.open(path, flags, 0o600), number)
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.dup2(os.open(output, WRITING, 0o600), 1)
         os.dup2(1, 2)
         sys.stderr = sys.__stderr__ or sys.stderr  # our caller may have redirected it
+
+        # From here on, starting a node never returns. A web application only defines its node,
+        # and leaves the start to its server, so we do that in the server's place.
         vars(node)["Engine"] = Player
-        is_module = words[0] == "-m"
-        name, *own = words[is_module:]
-        is_file = not is_module and os.path.isfile(name)
-        folder = os.path.dirname(os.path.abspath(name)) if is_file else os.getcwd()
-        if not (is_file or is_module) and (located := _locate_module(name)):
-            folder, name = located
-            is_module = True
-        if not getattr(sys.flags, "safe_path", False):  # otherwise Python added no folder
-            del sys.path[0]
-        sys.path.insert(0, folder)
-        sys.argv = [name, *identity, *own]
-        vars(raft)["_flags_in"] = lambda variable: identity
-        if is_file:
-            found = [*runpy.run_path(name, run_name="__main__").values()]
-        elif is_module:
-            found = _run_module(name)
-        else:
-            found = [pkgutil.resolve_name(name)]
-        for one in found:  # a web server would start it
-            if isinstance(one, node.RaftNode):
-                one.is_shared = False
-                one.start()
+        for found in _run_program(words, identity):
+            if isinstance(found, node.RaftNode):
+                found.is_shared = False
+                found.start()
         status = 0
     except SystemExit as error:
         status = error.code if isinstance(error.code, int) else int(error.code is not None)

@@ -106,14 +106,18 @@ class Trace:
     """
 
     def __init__(self, store: Store, numbers: Iterable[int], keys: Iterable[Any]) -> None:
-        self.seen: dict[int, list[Any]] = {}  # index, command, answer, [key, is changed, held]
+        # The selected commands by number, as [index, command line, packed reply, touched keys].
+        # Each of those keys is [key, whether it changed, its value and deadline].
+        self.seen: dict[int, list[Any]] = {}
         self._store = store  # its `version` is the index of the entry
         self._numbers = frozenset(numbers)
         self._keys = dict.fromkeys(keys)
         self._names = frozenset(map(name_of, self._keys))
         self._number = -1
+
+        # The three kinds of evidence for `writers`. A command is [name, index, command line].
         self._wrote: dict[Any, list[Any]] = {}
-        self._named: dict[Any, list[Any]] = {}  # or fetched: a possible writer
+        self._named: dict[Any, list[Any]] = {}
         self._wrote_all: list[Any] = []
 
     def watch(self, command: BoundCommand) -> Function:
@@ -131,6 +135,7 @@ class Trace:
     def _ran(
         self, name: str, words: list[Any], answer: Any, touched: tuple[list[Any], list[Any]] | None
     ) -> None:
+        """Record a command that has just run. `touched` is the result of `KeyRecorder.keys`."""
         self._number += 1
         index = self._store.version
         changed, fetched = touched or ([], [])
@@ -138,16 +143,18 @@ class Trace:
             keys = [*((key, True) for key in changed), *((key, False) for key in fetched)]
             held = [[key, is_changed, held_by(self._store, key)] for key, is_changed in keys]
             self.seen[self._number] = [index, command_line(words), pack_value(answer), held]
-        if touched is None:
+
+        if touched is None:  # it may have overwritten any key, as FLUSHALL does
             self._wrote.clear()
             self._wrote_all = [name, index, command_line(words)]
-        named = [*map(name_of, fetched), *(word for word in words if isinstance(word, str))]
-        both = (self._wrote, changed, self._keys), (self._named, named, self._names)
-        for known, used, wanted in both:
-            mine = [key for key in used if key in wanted]
-            if mine:
-                writer = [name, index, command_line(words)]
-                known.update((key, writer) for key in mine)
+
+        mentioned = [*map(name_of, fetched), *(word for word in words if isinstance(word, str))]
+        written = [key for key in changed if key in self._keys]
+        named = [key for key in mentioned if key in self._names]
+        if written or named:
+            writer = [name, index, command_line(words)]
+            self._wrote.update(dict.fromkeys(written, writer))
+            self._named.update(dict.fromkeys(named, writer))
 
     def writers(self) -> list[list[Any]]:
         """Return [key, command name, index, command line] for each key's likely last writer.
