@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 import pytest
 
 from pyraft_fast._ipc import os_threads
+from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._server.snapshots import snapshot, verification
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import Meta, publish_snapshot, verify_snapshot, write_snapshot
@@ -103,9 +104,9 @@ def test_a_backup_into_a_pipe_fails_on_any_damage(tmp_path: Path, capsysbinary) 
     data = path.read_bytes()
     for at in range(len(data)):
         capsysbinary.readouterr()
-        backup._print(iter([data[:at], data[at:]]))
+        backup._print(ProgressLine(None), iter([data[:at], data[at:]]))
         assert capsysbinary.readouterr().out == data
         flipped = [data[:at], bytes([data[at] ^ 1]), data[at + 1 :]]
         for pieces in (flipped, [data[:at]], [data, data[at:]]):
             with pytest.raises(StorageError, match="damaged"):
-                backup._print(iter(pieces))
+                backup._print(ProgressLine(None), iter(pieces))
