@@ -1,0 +1,37 @@
+"""A restore reads recorded outcomes by the same rules as a node that restarts."""
+
+from __future__ import annotations
+
+from unittest import mock
+
+import pytest
+
+from pyraft_fast._storage.outcomes import OutcomeRecord
+from pyraft_fast._tools.replay.outcome_check import ReplayCheck
+
+
+def record(since: int, index: int, keys: int, term: int = 2) -> OutcomeRecord:
+    return OutcomeRecord(since, index, term, 0, keys)
+
+
+@pytest.mark.parametrize(
+    ("records", "replayed", "differing_index", "unchecked_count"),
+    [
+        pytest.param([record(0, 1, 7), record(1, 3, 9)], [7, 0, 9], 0, 0, id="same"),
+        pytest.param([record(0, 1, 7), record(1, 2, 9)], [6, 8], 1, 0, id="different"),
+        pytest.param([record(0, 1, 7)], [0], 1, 0, id="outcome is gone"),
+        pytest.param([record(0, 1, 7), record(1, 3, 9)], [7, 8, 9], 2, 0, id="outcome is new"),
+        pytest.param([record(0, 1, 7), record(2, 3, 9)], [7, 8, 9], 0, 1, id="lost record"),
+        pytest.param([record(0, 2, 7), record(0, 2, 8)], [0, 8], 0, 0, id="recorded again"),
+        pytest.param([record(0, 2, 7, term=1)], [5, 6], 0, 2, id="replaced entries"),
+    ],
+)
+def test_a_replay_is_compared_with_its_records(
+    records: list[OutcomeRecord], replayed: list[int], differing_index: int, unchecked_count: int
+) -> None:
+    outcome = mock.Mock(machines=0, log=["pay", 1])
+    check = ReplayCheck(outcome, iter(records))
+    for index, keys in enumerate(replayed, 1):
+        outcome.keys = keys
+        check.check(index, 2)
+    assert (check.differing_index, check.unchecked_count) == (differing_index, unchecked_count)
