@@ -4,7 +4,9 @@ Only two things record what the log originally did: later snapshots, and the ori
 there are two methods. One replays from an older state to the newest snapshot and compares the data.
 The other replays through both programs and compares each command's reply and changes.
 
-A first pass finds what differs. If anything does, a second pass collects examples.
+A log may have millions of commands, so a first pass compares only checksums. If any differ, a
+second pass in fresh processes replays the log again, and collects the values for a few examples.
+A *run* is one execution of a command. Runs are numbered in log order, alike in both passes.
 """
 
 from __future__ import annotations
@@ -27,18 +29,28 @@ from pyraft_fast._tools.replay.differences import (
     keys_apart,
 )
 from pyraft_fast._tools.replay.history import NodeHistory, StartingPoint
+from pyraft_fast._tools.replay.player import ReplaySummary
 from pyraft_fast._tools.replay.program import ReplayProgram
-from pyraft_fast._tools.replay.states import blocks, differing, words_in
+from pyraft_fast._tools.replay.states import blocks, differing, snapshot_checksums
 from pyraft_fast.errors import ConfigError
 
 EXAMPLES: Final = 3  # per command name
 KEYS_MAX: Final = 10_000  # differing keys that are traced
-WORDS: Final = 3  # per command; see `tracer.Words`
-COPY: Final = (
+NUMBERS_PER_RUN: Final = 3  # per command; see `tracer.Checksums`
+COPY_ADVICE: Final = (
     "copy the folder of a node while it runs, and replay that: it has the commands since the "
     "newest snapshot"
 )
 Values: TypeAlias = Callable[[list[Any]], list[Held]]
+
+
+class LastWriter(NamedTuple):
+    """A row of `Trace.writers`: a key, and the command that probably wrote it last."""
+
+    key: Any
+    name: str  # of the command, or "" if none is known
+    entry_index: int
+    command: str  # with its arguments
 
 
 class Example(NamedTuple):
@@ -51,7 +63,11 @@ class Example(NamedTuple):
 
 @dataclass(slots=True)
 class CommandDifferences:
-    """The differences for one command name: `count` of `total` runs, or keys if `total` is 0."""
+    """The differences for one command name.
+
+    In `Verdict.commands`, `count` of its `total` runs differ. In `Verdict.keys`, it was the last to
+    write `count` of the differing keys, and `total` is 0.
+    """
 
     count: int = 0
     total: int = 0
@@ -60,15 +76,15 @@ class CommandDifferences:
 
 @dataclass(slots=True)
 class Verdict:
-    """The result. `place` is where the replay began, and `summary` is the player's summary.
+    """The result. `start` is where the replay began, and `summary` is the player's summary.
 
     `before` names the original program, or is empty if a snapshot was compared. `unknown` lists the
     commands that the original program lacks.
     """
 
     program: str
-    place: StartingPoint
-    summary: dict[str, Any]
+    start: StartingPoint
+    summary: ReplaySummary
     before: str = ""
     unknown: list[str] = field(default_factory=list)
     commands: dict[str, CommandDifferences] = field(default_factory=dict)  # with a different effect
@@ -82,84 +98,98 @@ class Verdict:
         return bool(self.commands or self.keys_total or self.summary["missing"])
 
 
-def with_snapshot(past: NodeHistory, program: str) -> Verdict:
+def with_snapshot(history: NodeHistory, program: str) -> Verdict:
     """Run the log up to the newest snapshot and compare the data with what that holds.
 
     Raises ConfigError if the necessary files are missing.
     """
-    target, place = _stretch(past)
-    with ReplayProgram(program, past) as player:
-        player.ask("run", place, target.index)
-        verdict = Verdict(player.name, place, player.value())
+    target, start = _choose_span(history)
+    with ReplayProgram(program, history) as player:
+        player.ask("run", start, target.index)
+        verdict = Verdict(player.name, start, player.value())
         if verdict.summary["index"] < target.index:
             raise ConfigError(
                 f"the log ends at entry {verdict.summary['index']}, before the snapshot of entry "
-                f"{target.index}: {verdict.summary['ended']}"
+                f"{target.index}: {verdict.summary['read_error']}"
             )
         _check_ran(verdict)
         player.ask("state")
-        keys = differing(blocks(words_in(target.path)), player.blocks())
+        keys = differing(blocks(snapshot_checksums(target.path)), player.blocks())
     verdict.keys_total = len(keys)
+
     if keys:
-        with ReplayProgram(program, past) as player:
-            player.ask("trace", place, target.index, [], keys[:KEYS_MAX])
-            _, writers = player.value()
+        with ReplayProgram(program, history) as player:
+            player.ask("trace", start, target.index, [], keys[:KEYS_MAX])
+            _, rows = player.value()
+            writers = [LastWriter(*row) for row in rows]
             verdict.keys = _by_writer(
                 writers, lambda some: held_in(target.path, some), player.held, player.plain_bytes()
             )
     return verdict
 
 
-def _stretch(past: NodeHistory) -> tuple[StartingPoint, StartingPoint]:
+def _choose_span(history: NodeHistory) -> tuple[StartingPoint, StartingPoint]:
     """The newest snapshot, and the oldest state from which the log leads there."""
     advice = "compare with the original program (--before)"
-    if not past.snapshots:
+    if not history.snapshots:
         raise ConfigError(
             f"there is no snapshot yet to compare with: {advice}, or have the node write one "
             "(RAFT SNAPSHOT)"
         )
-    target = past.snapshots[-1]
-    for place in past.places():
-        if place.index < target.index:
-            return target, place
+    target = history.snapshots[-1]
+    for start in history.starting_points():
+        if start.index < target.index:
+            return target, start
     raise ConfigError(
         f"the log no longer leads from an older state to the snapshot of entry {target.index}, so "
         f"there is nothing to compare with: {advice}"
     )
 
 
-def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
+def with_program(history: NodeHistory, before: str, after: str) -> Verdict:
     """Run the log through both programs and compare all that their commands do.
 
     Raises ConfigError if the necessary files are missing.
     """
-    place = next(iter(past.places()), None)
-    if place is None:
-        raise ConfigError(f"the log does not continue from any available snapshot: {COPY}")
-    with _both(past, before, after) as (old, new):
-        _ask(old, new, "words", place, sys.maxsize)
+    start = next(iter(history.starting_points()), None)
+    if start is None:
+        raise ConfigError(f"the log does not continue from any available snapshot: {COPY_ADVICE}")
+
+    # The first pass finds the runs that differ, and the keys that differ in the end.
+    with _both(history, before, after) as (old, new):
+        _ask(old, new, "checksums", start, sys.maxsize)
         runs = _differing_runs(old.blocks(), new.blocks())
-        unknown = list(old.value()["missing"])
-        verdict = Verdict(new.name, place, new.value(), old.name, unknown)
+        old_summary, _ = old.value()
+        summary, counts = new.value()
+        verdict = Verdict(new.name, start, summary, old.name, list(old_summary["missing"]))
         _check_ran(verdict)
         _ask(old, new, "state")
         keys = differing(old.blocks(), new.blocks())
     verdict.keys_total = len(keys)
     if not (runs or keys):
         return verdict
-    with _both(past, before, after) as (old, new):
+
+    # The second pass collects examples of both.
+    with _both(history, before, after) as (old, new):
         wanted = [number for run in runs.values() for number in run.numbers]
-        _ask(old, new, "trace", place, sys.maxsize, wanted, keys[:KEYS_MAX])
-        (seen, writers), (seen_now, writers_now) = old.value(), new.value()
-        totals = list(verdict.summary["counts"].items())
+        _ask(old, new, "trace", start, sys.maxsize, wanted, keys[:KEYS_MAX])
+        old_runs, old_writers = old.value()
+        new_runs, new_writers = new.value()
         plain = new.plain_bytes()
-        for at, run in runs.items():
-            name, total = totals[at]
-            examples = [_example(seen[at], seen_now[at], plain) for at in run.numbers]
-            verdict.commands[name] = CommandDifferences(run.count, total, examples)
-        both = zip(writers, writers_now, strict=True)
-        known = (then if then[1] else now for then, now in both)
-        others = [by for by in known if by[1] not in verdict.commands]  # those are reported above
+
+        names = list(counts)
+        for name_number, run in runs.items():
+            name = names[name_number]
+            examples = [_example(old_runs[at], new_runs[at], plain) for at in run.numbers]
+            verdict.commands[name] = CommandDifferences(run.count, counts[name], examples)
+
+        # Blame a key on its last writer in the old program, or else on that in the new one.
+        # Leave it out if that command is reported already.
+        both = zip(
+            map(LastWriter._make, old_writers), map(LastWriter._make, new_writers), strict=True
+        )
+        writers = (then if then.name else now for then, now in both)
+        others = [writer for writer in writers if writer.name not in verdict.commands]
         verdict.keys = _by_writer(others, old.held, new.held, plain)
     return verdict
 
@@ -174,16 +204,16 @@ def _check_ran(verdict: Verdict) -> None:
             "program (--before), or have the node write a snapshot (RAFT SNAPSHOT)"
         )
     raise ConfigError(
-        f"there is no command in the log after entry {verdict.place.index}, where the replay "
-        f"starts: {COPY}"
+        f"there is no command in the log after entry {verdict.start.index}, where the replay "
+        f"starts: {COPY_ADVICE}"
     )
 
 
 @contextmanager
 def _both(
-    past: NodeHistory, before: str, after: str
+    history: NodeHistory, before: str, after: str
 ) -> Iterator[tuple[ReplayProgram, ReplayProgram]]:
-    with ReplayProgram(before, past) as old, ReplayProgram(after, past) as new:
+    with ReplayProgram(before, history) as old, ReplayProgram(after, history) as new:
         yield old, new
 
 
@@ -201,29 +231,33 @@ class _Runs:
 
 
 def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int, _Runs]:
-    """The runs that differ, keyed by the number of the command's name."""
+    """Compare two programs' blocks of checksums, and group the differing runs by command name.
+
+    The keys are the numbers that the tracer has given to the names.
+    """
     found: dict[int, _Runs] = {}
     number = 0
     for first, other in zip(before, after, strict=True):
         if first != other:
             old, new = array("Q", first), array("Q", other)
-            for at in range(0, len(old), WORDS):
-                if old[at : at + WORDS] != new[at : at + WORDS]:
+            for at in range(0, len(old), NUMBERS_PER_RUN):
+                if old[at : at + NUMBERS_PER_RUN] != new[at : at + NUMBERS_PER_RUN]:
                     runs = found.setdefault(old[at], _Runs())
                     runs.count += 1
                     if len(runs.numbers) < EXAMPLES:
-                        runs.numbers.append(number + at // WORDS)
-        number += len(first) // (WORDS * 8)
+                        runs.numbers.append(number + at // NUMBERS_PER_RUN)
+        number += len(first) // (NUMBERS_PER_RUN * 8)
     return found
 
 
 def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
-    """Compare one run of a command in both programs."""
+    """Compare one run of a command in both programs. The arguments are values of `Trace.seen`."""
     index, command, answer, held = before
     _, _, answer_now, held_now = after
     changes = [*answers_apart(answer, answer_now)]
-    old = {hashable(key): (changed, digest) for key, changed, digest in held}
-    new = {hashable(key): (changed, digest) for key, changed, digest in held_now}
+
+    old = {hashable(key): (changed, content) for key, changed, content in held}
+    new = {hashable(key): (changed, content) for key, changed, content in held_now}
     for key in {**old, **new}:
         if key in old and key in new:
             changes += keys_apart(key, old[key][1], new[key][1], plain)
@@ -236,18 +270,22 @@ def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
 
 
 def _by_writer(
-    writers: list[Any], before: Values, after: Values, plain: PlainBytes
+    writers: list[LastWriter], before: Values, after: Values, plain: PlainBytes
 ) -> dict[str, CommandDifferences]:
-    """Keys that differ in the end, by the command that wrote them last."""
+    """Group the keys that differ in the end by the command that wrote them last.
+
+    `before` and `after` fetch values from the two states, which we do only for the examples.
+    """
     found: dict[str, CommandDifferences] = {}
-    chosen: list[Any] = []
-    for by in writers:
-        row = found.setdefault(by[1], CommandDifferences())
+    chosen: list[LastWriter] = []
+    for writer in writers:
+        row = found.setdefault(writer.name, CommandDifferences())
         row.count += 1
         if row.count <= EXAMPLES:
-            chosen.append(by)
-    keys = [hashable(key) for key, *_ in chosen]
-    for by, key, old, new in zip(chosen, keys, before(keys), after(keys), strict=True):
-        _, name, index, command = by
-        found[name].examples.append(Example(index, command, [*keys_apart(key, old, new, plain)]))
+            chosen.append(writer)
+
+    keys = [hashable(writer.key) for writer in chosen]
+    for writer, key, old, new in zip(chosen, keys, before(keys), after(keys), strict=True):
+        changes = [*keys_apart(key, old, new, plain)]
+        found[writer.name].examples.append(Example(writer.entry_index, writer.command, changes))
     return found

@@ -1,4 +1,17 @@
-"""What deploying a program would do, found by migrating a backup inside that program."""
+"""Predicts what deploying a program would do, for `pyraft-fast versions`.
+
+A migration may fail on one odd item, and an edited handler is refused while old and new nodes run
+side by side, during the *rollout*. Operators want to know that beforehand. So the new program loads
+a backup of the cluster, and we run its real migrations on that copy.
+
+For handlers, we compare the versions that the cluster has *agreed* on in its log with those that
+the new program *offers*. For machines, the terms are those of `machines._versions`:
+
+    lineage   all versions of one machine that the program has
+    release   one of these versions; `lineage.newest` is the one to be deployed
+    entry     the cluster's record of the machine in its *catalog*: version, schema, removed fields
+    to fill   to store a new field's default in the items that were written without it
+"""
 
 from __future__ import annotations
 
@@ -24,7 +37,11 @@ DEFINITIONS_SHOWN: Final = 10
 
 
 class HandlerRollout(NamedTuple):
-    """What a backup does not tell about a rollout. The mappings have a handler's name as key."""
+    """Facts about a rollout that the backup lacks. The mappings have a handler's name as key.
+
+    `running` and `planned` describe the definitions that each handler uses, in the cluster's
+    program and in the new one. With them, a message can name the function that was edited.
+    """
 
     is_single_node: bool = False
     running: Mapping[str, Definitions] = {}  # empty if the node runs a release before 0.10
@@ -39,73 +56,105 @@ class HandlerRollout(NamedTuple):
 
     def can_fall_back(self, name: str, offer: Sequence[HandlerVersion]) -> bool:
         """Whether the nodes still have an offered version in `earlier`, as in a rollback."""
-        return any(meaning.version in self.stated_versions.get(name, ()) for meaning in offer)
+        return any(handler.version in self.stated_versions.get(name, ()) for handler in offer)
 
 
 def forecast(
     store: Store, machines: Registry, offers: Offers, rollout: HandlerRollout | None = None
 ) -> dict[str, list[str]]:
-    """The `changes`, `warnings`, and what is `refused`. `store` holds the backup and is changed."""
+    """Return lines for the operator, under the keys "changes", "warnings" and "refused".
+
+    `store` holds the backup, and is migrated in place.
+    """
     changes, warnings, unavailable = _handlers(store, machines, offers, rollout or HandlerRollout())
-    refused: list[str] = []
-    level = max(store.level, LEVEL_MIN)
-    if not is_converting(store):  # the level rises only after that
-        store.agree(store.agreement._replace(level=level))
+
+    # As in a cluster, the level stays as it is while a machine's items are being converted.
+    if not is_converting(store):
+        _raise_level(store)
     for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
         changes.append(f"{name} is not in this program; its data stay")
-    questions = machines.questions()  # before the catalog records this program
+
+    # Migrating overwrites the catalog, so all comparisons with the running release come first.
+    # The questions concern fields that the program removes and adds without saying what it means.
+    questions = machines.questions()
+    failures: list[str] = []
     for lineage in machines.in_order():
         if not lineage.entry.version and not lineage.version:
             changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
         removals, notes = _evolution(lineage)
         notes += [*advice.misread_calls(lineage), *_unfilled(lineage)]
-        generated = (
-            f"{lineage.name} has a new field with a generated default, so reads of old items wait "
-            "until it is stored. If they may share one value, use `Stored(missing=...)`"
-        )
-        is_filling = False
         try:
-            for words in machines.local_entries(lineage):
-                if words[3] in ("switched", "replace"):
-                    store.agree(store.agreement._replace(level=level))
-                    changes += _migration(lineage)
-                    notes += advice.unconverted(lineage.next or lineage.newest)
-                elif words[3] == "fill" and not (is_filling or lineage.next):
-                    is_filling = True  # ask once, since the answer may take a pass over all items
-                    notes += [generated] if lineage.newest.awaits_defaults() else []
-                machines.apply(None, words)
+            _migrate(store, machines, lineage, changes, notes)
         except CommandError as error:
-            refused.append(str(error))
+            failures.append(str(error))
         else:
             changes += removals
             warnings += [*notes, *advice.stopped_timers(lineage), *_duplicates(lineage)]
             warnings += _unreadable(lineage)
-    if not refused:  # a refusal has the more exact advice
-        refused = questions
-    refused = [*unavailable, *refused, *machines.misfit_timers()]
+
+    # A failure's message has more exact advice than the questions have.
+    refused = [*unavailable, *(failures or questions), *machines.misfit_timers()]
     return {"changes": changes, "warnings": warnings, "refused": refused}
 
 
+def _raise_level(store: Store) -> None:
+    """Bring an old backup to the lowest level of built-in behaviour at which new writes run."""
+    store.agree(store.agreement._replace(level=max(store.level, LEVEL_MIN)))
+
+
+def _migrate(
+    store: Store, machines: Registry, lineage: Lineage, changes: list[str], warnings: list[str]
+) -> None:
+    """Apply the commands that a leader would log for one machine, and add to both lists.
+
+    Raises CommandError if a cluster would refuse the release.
+    """
+    is_filling = False
+    for words in machines.local_entries(lineage):
+        step = words[3]
+        if step in ("switched", "replace"):  # either puts the next version into effect
+            _raise_level(store)
+            changes += _migration(lineage)
+            warnings += advice.unconverted(lineage.next or lineage.newest)
+        elif step == "fill" and not (is_filling or lineage.next):
+            is_filling = True  # ask only once, since the answer may take a pass over all items
+            if lineage.newest.awaits_defaults():
+                warnings.append(
+                    f"{lineage.name} has a new field with a generated default, so reads of old "
+                    "items wait until it is stored. If they may share one value, use "
+                    "`Stored(missing=...)`"
+                )
+        machines.apply(None, words)
+
+
 def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
-    """The removals and renamings of a release, and the values that the running one cannot read."""
+    """Compare a machine's newest release with the catalog. Return the changes and the warnings.
+
+    The changes are removed and renamed fields. A field that is merely removed from its class keeps
+    its data. They are deleted only if the class also names it in `drops`.
+    """
     entry, release, name = lineage.entry, lineage.newest, lineage.name
     fields = entry.schema if entry.version == release.version else ()
     found = [release.evolution(field, entry) for field in fields]
     removed = [path for one in found for path in one.removed]
-    if not fields:  # a migration is not compared field by field, but it deletes these too
+
+    # A new version is not compared field by field, but its `drops` delete data all the same.
+    if not fields:
         stored = {path for pair in entry.schema.items() for path in record_fields(*pair)}
         removed = sorted(release.dropped.keys() & (stored - entry.removed.keys()))
+
     removals = [
         f"deletes {name}.{path}" for path in (*entry.removed, *removed) if path in release.dropped
     ]
     removals += [
         f"removes {name}.{path}; its data stay" for path in removed if path not in release.dropped
     ]
-    idle = release.dropped.keys() - {*entry.removed, *removed}
+
+    unknown_drops = release.dropped.keys() - {*entry.removed, *removed}
     notes = [
         f"drops names {path}, but {name} knows no removed field there. It is misspelled, or "
         "deleted already, or from a release that was rolled back before all nodes had it"
-        for path in sorted(idle)
+        for path in sorted(unknown_drops)
     ]
     notes += [
         f"{name}.{field} must stay empty during the rollout: if the running release sets a timer, "
@@ -119,6 +168,7 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
         if field not in release.shape.steps or fields
         for renaming in renamings(old, release.labels.get(field, {}))
     ]
+
     return removals, notes + [
         f"{name}.{note}; the running release cannot read such values, in the rollout or after a "
         "rollback"
@@ -128,6 +178,7 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
 
 
 def _unfilled(lineage: Lineage) -> Iterator[str]:
+    """Warn of each field whose old items the running release has not finished filling."""
     entry = lineage.entry
     for name in sorted(entry.schema.keys() & {*lineage.newest.with_defaults} - {*entry.complete}):
         if f"{OPTIONAL}':" in repr(entry.schema[name]) and lineage.holds(name, entry.schema):
@@ -138,7 +189,11 @@ def _unfilled(lineage: Lineage) -> Iterator[str]:
 
 
 def _unreadable(lineage: Lineage) -> Iterator[str]:
-    """Types do not tell everything: a field with `compare=False` may merge two keys."""
+    """Decode the stored values with the new classes, and warn of each field in which some fail.
+
+    Comparing schemas does not find everything. For example, if a key's dataclass gets a field with
+    `compare=False`, two stored keys may become equal.
+    """
     release = lineage.newest
     for field, form in release.shape.value_forms.items():
         view, problems = release.part_of(field), []
@@ -147,14 +202,19 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
             try:
                 if (stored := view.raw(name)) is not None:
                     value = form.fetch(stored, notes := noting())
-                    if notes.lacks_default:  # it could not be filled, as with `note: str = None`
+
+                    # Filling has skipped this item. Encoding it raises the reason, such as a
+                    # default that does not fit its type: `note: str = None`.
+                    if notes.lacks_default:
                         form.keep(value)
             except Exception as error:
                 problems.append(f"{name!r:.100}: {error}")
+
         if field in release.tables and (table := release.tables[field]).spellings is not None:
             with suppress(TypeError, ValueError):  # such as a NaN of an earlier release
                 keys = Counter(table.names.canonical(table.key_of(name)) for name in names)
                 problems += [f"{key:.100}: several keys equal it" for key in keys if keys[key] > 1]
+
         if problems:
             yield (
                 f"this program cannot use {len(problems):,} of the values in {lineage.name}."
@@ -163,6 +223,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
 
 
 def _duplicates(lineage: Lineage) -> Iterator[str]:
+    """Warn of each unique index that the stored items violate already."""
     machine, transaction = lineage.newest.machine, lineage.transaction
     for name in (name for name, index in lineage.newest.shape.indexes.items() if index.unique):
         transaction.begin(name, True, False)
@@ -184,23 +245,23 @@ def _handlers(
     changes, warnings, refused = [], [], []
     agreed = store.agreement.commands
     for name in sorted(agreed.keys() | offers.keys()):
-        meaning = agreed.get(name)
+        handler = agreed.get(name)
         if name not in offers:
             changes.append(f"{name} is removed")
         elif machines.machine_of(name):
             continue
-        elif meaning is None:
+        elif handler is None:
             changes.append(f"{name} is new, and can be called once all nodes have it")
-        elif not isinstance(meaning, HandlerVersion):
+        elif not isinstance(handler, HandlerVersion):
             warnings.append(f"{name} is refused already, until all nodes have the same code for it")
-        elif not (can(offers[name], meaning) or rollout.can_fall_back(name, offers[name])):
-            difference, remedy = _explain(name, meaning, offers[name][0], rollout)
+        elif not (can(offers[name], handler) or rollout.can_fall_back(name, offers[name])):
+            difference, remedy = _explain(name, handler, offers[name][0], rollout)
             if rollout.is_single_node:  # It never runs beside the earlier code.
                 changes.append(difference)
             else:
                 refused.append(f"{difference}, so it is unavailable during the rollout. {remedy}")
-        elif (version := offers[name][0].version) != meaning.version:
-            changes.append(f"{name} goes from version {meaning.version} to {version}")
+        elif (version := offers[name][0].version) != handler.version:
+            changes.append(f"{name} goes from version {handler.version} to {version}")
     return changes, warnings, refused
 
 
@@ -231,6 +292,7 @@ def _explain(
 
 
 def _migration(lineage: Lineage) -> Iterator[str]:
+    """Describe the migration that a machine is about to complete, one line for each step."""
     new, old = lineage.next or lineage.newest, lineage.releases.get(lineage.version)
     yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
     for name, step in new.shape.steps.items():

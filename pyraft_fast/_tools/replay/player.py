@@ -2,6 +2,9 @@
 
 Handlers see the node as they would while it applies its log: data, time, random numbers and
 deadlines all come from the entries. The node has no threads, ports or files.
+
+This is the child's end of the pipe, and `program.ReplayProgram` is the other. A query such as
+["run", start, 207] calls `Player.answer_run`. Queries about the data refer to the latest replay.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ import threading
 import traceback
 from collections import Counter
 from multiprocessing.connection import Connection
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, TypedDict
 
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.targets import SYSTEM_TARGET
@@ -32,16 +35,38 @@ from pyraft_fast._tools.replay.differences import held_by
 from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.outcome_check import ReplayCheck
-from pyraft_fast._tools.replay.states import blocks, words_of
-from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
+from pyraft_fast._tools.replay.states import blocks, store_checksums
+from pyraft_fast._tools.replay.tracer import Checksums, Trace, Tracer
 from pyraft_fast.errors import CommandError, DamagedFile, RaftException, broken
 from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.node import RaftNode
 
 READY: Final = b"ready"  # the program has reached the start of its node
 END: Final = b""  # follows the last block
 # An incarnation that no entry has, so that none is taken for the player's own. 0 would not do,
 # because a leader logs entries without a session under it.
 NO_NODE: Final = 2**64 - 1
+
+
+class ReplaySummary(TypedDict):
+    """The player's report on one replay. Commands are given by name."""
+
+    index: int  # the last entry that was applied
+    goes_on: bool  # the log has entries after the last one that was asked for
+    read_error: str  # why the log ended early, if it did
+    commands: int  # how many ran, without the nodes' own
+    repairs: list[int]  # the entries at which nodes took another node's data
+    has_results: bool  # the data include results of machines' writes
+
+    missing: dict[str, int]  # the log has these commands, so many times, but the program does not
+    failures: dict[str, int]  # their handlers raised, so many times
+    surely_edited: list[str]  # their code differs from the code that wrote the log
+    changed: list[str]  # code that they may depend on differs
+    superseded: list[str]  # the program also has a newer version of them, which did not run
+
+    differing_index: int  # the first entry whose outcome is not the recorded one, or 0
+    differing: list[str]  # the commands of that entry
+    unchecked_count: int  # how many entries have an outcome that was not recorded
 
 
 class _ReplayApplier(Applier):
@@ -60,7 +85,7 @@ class _ReplayApplier(Applier):
         self.incarnation = NO_NODE
         self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()
-        self.ours = 0  # internal commands in the log
+        self.system_command_count = 0  # internal commands in the log
 
     @property
     def failures(self) -> dict[str, int]:
@@ -72,7 +97,7 @@ class _ReplayApplier(Applier):
         return sorted(self._versions.accepted.keys() & self._versions.used.keys())
 
     def surely_edited(self) -> list[str]:
-        """The same, without handlers that differ only in source that they may not depend on."""
+        """Those of `changed` that differ in code that they name, and so certainly depend on."""
         return [key for key in self.changed() if key in self._versions.surely_edited]
 
     def superseded(self) -> list[str]:
@@ -81,46 +106,52 @@ class _ReplayApplier(Applier):
         return [
             key
             for key, version in sorted(self._versions.used.items())
-            if any(meaning.version > version for meaning in offers.get(key, ()))
+            if any(offer.version > version for offer in offers.get(key, ()))
         ]
 
     def find_command(self, target: int, words: Any) -> Any:
         """Look up a command as a node does, with a stand-in for unknown commands."""
         if target == SYSTEM_TARGET:
-            self.ours += 1
+            self.system_command_count += 1
             try:
                 return self._dispatch_table.find_logged(target, words[0])
             except CannotApply:  # a migration that this program lacks
                 return BoundCommand(
-                    words[0], self._lack, 1, UNLIMITED, self._dispatch_table.failures
+                    words[0], self._refuse_missing, 1, UNLIMITED, self._dispatch_table.failures
                 )
         try:
             return super().find_command(target, words)
         except NodeFailure:
             command = BoundCommand(
-                str(words[0]).lower(), self._lack, 1, UNLIMITED, self._dispatch_table.failures
+                str(words[0]).lower(),
+                self._refuse_missing,
+                1,
+                UNLIMITED,
+                self._dispatch_table.failures,
             )
             return self._running_digest.digested(command) if self._digesting else command
 
-    def _lack(self, node: Any, words: Any) -> NoReturn:
+    def _refuse_missing(self, node: Any, words: Any) -> NoReturn:
         name = str(words[0]).lower()
         self.missing[name] += 1
         raise CommandError(f"this program has no handler {name!r}")
 
 
 class Player(Engine):
-    """Replaces the engine of the program's node. `past` and `line` must be set first."""
+    """Replaces the engine of the program's node. `history` and `pipe` must be set first."""
 
     uses_folder = False
-    past: History
-    line: Connection
+    history: History
+    pipe: Connection
+    _host: RaftNode
+    _applier: _ReplayApplier  # of the latest replay
 
     def start(self) -> None:
         """Answer queries until the parent is done, then exit without returning to the program."""
         try:
-            self.line.send_bytes(READY)
+            self.pipe.send_bytes(READY)
             while True:
-                name, *fields = unpackb(self.line.recv_bytes())
+                name, *fields = unpackb(self.pipe.recv_bytes())
                 getattr(self, f"answer_{name}")(*fields)
         except (EOFError, ConnectionError):  # the parent is gone
             os._exit(0)
@@ -129,14 +160,13 @@ class Player(Engine):
             sys.stderr.flush()
             os._exit(1)
 
-    def answer_run(self, place: list[Any], until: int) -> None:
-        """Run the log from a place up to entry `until`."""
-        self._send(self._play(place, until, RunningDigest(OFF, self._host.store)))
+    def answer_run(self, start: list[Any], until: int) -> None:
+        """Load a `StartingPoint`, replay up to and including entry `until`, and send a summary."""
+        self._send(self._play(start, until, RunningDigest(OFF, self._host.store)))
 
     def answer_save(self, path: str) -> None:
         """Write the data as a snapshot, after `run`. Sends an error's text, or ""."""
-        service: Any = self._service
-        meta = service.shard.applier.meta(self.past.members.cluster)
+        meta = self._applier.meta(self.history.members.cluster)
         try:
             write_snapshot(path, meta, self._host.store.dump_items())
         except RaftException as error:
@@ -144,27 +174,27 @@ class Player(Engine):
         else:
             self._send("")
 
-    def answer_words(self, place: list[Any], until: int) -> None:
-        """Replay, and send the checksums of every command in blocks."""
+    def answer_checksums(self, start: list[Any], until: int) -> None:
+        """Replay. Send each command's checksums in blocks, then the summary and counts by name."""
         store = self._host.store
-        words = Words(store, self.line.send_bytes)
-        summary = self._play(place, until, Tracer(store, words))
-        words.flush()
-        self.line.send_bytes(END)
-        self._send({**summary, "counts": words.counts()})
+        checksums = Checksums(store, self.pipe.send_bytes)
+        summary = self._play(start, until, Tracer(store, checksums))
+        checksums.flush()
+        self.pipe.send_bytes(END)
+        self._send([summary, checksums.counts()])
 
     def answer_trace(
-        self, place: list[Any], until: int, numbers: list[int], keys: list[Any]
+        self, start: list[Any], until: int, numbers: list[int], keys: list[Any]
     ) -> None:
         """Replay, and send details of the given commands and the last writers of the keys."""
         store = self._host.store
         trace = Trace(store, numbers, map(hashable, keys))
-        self._play(place, until, Tracer(store, trace))
+        self._play(start, until, Tracer(store, trace))
         self._send([trace.seen, trace.writers()])
 
     def answer_forecast(self, path: str, report: dict[str, Any]) -> None:
-        """What this program would do to the data of a backup. `report` is from RAFT.VERSIONS."""
-        host: Any = self._host
+        """Load a backup, and send the `forecast` for it. `report` is the reply to RAFT.VERSIONS."""
+        host = self._host
         for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
             continue
         functions = Functions(host.worker_map)
@@ -174,36 +204,42 @@ class Player(Engine):
 
     def answer_state(self) -> None:
         """Send the checksums of all keys in blocks."""
-        for block in blocks(words_of(self._host.store)):
-            self.line.send_bytes(block)
-        self.line.send_bytes(END)
+        for block in blocks(store_checksums(self._host.store)):
+            self.pipe.send_bytes(block)
+        self.pipe.send_bytes(END)
 
     def answer_plain_bytes(self) -> None:
         """Send the machine fields that hold raw bytes instead of msgpack."""
-        machines = getattr(self._host, "machines", ())
-        self._send([place for kind in machines for place in shape_of(kind).plain_bytes])
+        machines = self._host.machines
+        self._send([field for kind in machines for field in shape_of(kind).plain_bytes])
 
     def answer_held(self, keys: list[Any]) -> None:
         """Send the values of these keys."""
         self._send([held_by(self._host.store, hashable(key)) for key in keys])
 
     def _send(self, answer: Any) -> None:
-        self.line.send_bytes(packb(answer))
+        self.pipe.send_bytes(packb(answer))
 
-    def _play(self, place: list[Any], until: int, running_digest: RunningDigest) -> dict[str, Any]:
+    def _play(self, start: list[Any], until: int, running_digest: RunningDigest) -> ReplaySummary:
+        """Load a starting point, and apply the log up to entry `until`, a gap or its end.
+
+        The applier passes commands through `running_digest`, which lets a `Tracer` observe them.
+        """
         applier = self._set_up(running_digest)
-        path, index = place
+        path, index = start
         if path:
             for _ in applier.load(path):
                 continue
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
-        check = ReplayCheck(self._host.store.outcome, self.past.outcomes(index, until))
+
+        check = ReplayCheck(self._host.store.outcome, self.history.outcomes(index, until))
         applier.check_with(check)
         repairs: list[int] = []
         self._host.store.databases.repairs.on_entry = lambda _: repairs.append(applier.index)
+
         gap, goes_on = "", False
-        for record in self.past.entries(index):
+        for record in self.history.entries(index):
             at = header(record).index
             if at > until:
                 goes_on = True
@@ -212,9 +248,10 @@ class Player(Engine):
                 gap = f"entries {applier.index + 1} to {at - 1} are not in any file"
                 break
             applier.record(record)
+
         return {
             "index": applier.index,
-            "commands": applier.commands_total - applier.ours,
+            "commands": applier.commands_total - applier.system_command_count,
             "missing": dict(applier.missing),
             "failures": applier.failures,
             "changed": applier.changed(),
@@ -226,7 +263,7 @@ class Player(Engine):
             "repairs": repairs,
             "has_results": bool(applier.results.state_id),
             "goes_on": goes_on,
-            "ended": gap or self.past.ended,
+            "read_error": gap or self.history.read_error,
         }
 
     def _set_up(self, running_digest: RunningDigest) -> _ReplayApplier:
@@ -235,10 +272,12 @@ class Player(Engine):
         host.store.clear()
         loop = asyncio.new_event_loop()
         service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
+
+        # A node would stop at a handler whose code has changed. Here it must run, and be reported.
         service.shard.versions.accepts_changes = True
         service.shard.versions.refresh()
         applier = _ReplayApplier(service, running_digest)
-        service.shard.applier = applier
+        self._applier = service.shard.applier = applier
         self._service, self._ident = service, threading.get_ident()
         return applier
 

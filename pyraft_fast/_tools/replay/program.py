@@ -1,7 +1,10 @@
-"""A child process that runs a program up to the start of its node, and then becomes a player.
+"""Runs a user's program in a child process, where its node becomes a `Player`.
 
-Forking is safe because this process has neither threads nor a node. The program's output is kept,
-and shown if it exits too early.
+The only way to get a program's handlers is to run it. A process of its own lets two versions of the
+same modules run side by side, and lets us kill a program that hangs.
+
+We fork, so the child inherits the `History` with its open files. That is safe because this process
+has neither threads nor a node. The program's output is kept, and shown if it exits too early.
 """
 
 from __future__ import annotations
@@ -43,39 +46,42 @@ WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
 class ReplayProgram:
-    """A program that replays `past`. `line` is its file, its package or `-m module`, followed by
-    its flags, or else `module:node`.
+    """The tool's handle on a child process that replays `history`.
+
+    `line` is a file, a package or `-m module`, followed by the program's flags, or else
+    `module:node`. `history` is None if no log will be replayed, as in a forecast.
 
     Use it as a context manager, which ends the process. Raises ConfigError if the program never
     starts a node.
     """
 
-    def __init__(self, line: str, past: History | None) -> None:
+    def __init__(self, line: str, history: History | None) -> None:
         words = _words(line)
         self.name = words[1] if words[0] == "-m" and len(words) > 1 else words[0]
         self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-replay-")
         self._output = os.path.join(self._folder.name, "output")
         data = os.path.join(self._folder.name, "data")  # the node's own folder is left alone
         os.mkdir(data)
-        nid, addr = ("1", "127.0.0.1:5010") if past is None else (past.nid, past.addr)
+        nid, addr = ("1", "127.0.0.1:5010") if history is None else (history.nid, history.addr)
         identity = ["-i", nid, "-a", addr, "--dir", data]
+
         self._is_ready = False
         self._status: int | None = None  # exit status, once the process has ended
-        self._line, theirs = Pipe()
+        self._pipe, theirs = Pipe()
         die_with_us = signal_when_orphaned(signal.SIGKILL)  # the program may never end
         self._pid = os.fork()
         if not self._pid:
             die_with_us()
-            self._line.close()
-            Player.line = theirs
-            if past is not None:
-                Player.past = past
-            _become(words, identity, self._output)
+            self._pipe.close()
+            Player.pipe = theirs
+            if history is not None:
+                Player.history = history
+            _run_child(words, identity, self._output)
         theirs.close()
 
     def __enter__(self) -> ReplayProgram:
         try:
-            if not self._line.poll(START_SECONDS):
+            if not self._pipe.poll(START_SECONDS):
                 raise ConfigError(
                     f"{self.name} has not started a node within {START_SECONDS:.0f} s{self._tail()}"
                 )
@@ -92,7 +98,7 @@ class ReplayProgram:
         self._end()
 
     def _end(self) -> None:
-        self._line.close()
+        self._pipe.close()
         if self._status is None:
             os.kill(self._pid, signal.SIGKILL)
             os.waitpid(self._pid, 0)
@@ -101,14 +107,14 @@ class ReplayProgram:
     def ask(self, name: str, *fields: Any) -> None:
         """Send the player a query. Its `answer_` methods define the replies."""
         with contextlib.suppress(OSError):  # `receive` says why it is gone
-            self._line.send_bytes(packb([name, *fields]))
+            self._pipe.send_bytes(packb([name, *fields]))
 
     def receive(self) -> bytes:
         """The next part of an answer."""
         try:
-            return self._line.recv_bytes()
+            return self._pipe.recv_bytes()
         except (EOFError, OSError):
-            raise self._ended() from None
+            raise self._exit_error() from None
 
     def value(self) -> Any:
         """An answer that comes in one part."""
@@ -130,12 +136,15 @@ class ReplayProgram:
         self.ask("plain_bytes")
         return {(title, name) for title, name in self.value()}
 
-    def _ended(self) -> ConfigError:
+    def _exit_error(self) -> ConfigError:
+        """Wait for a child that has closed its pipe, and return an error that says how it ended."""
         if self._status is None:
             self._status = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
         code = self._status
         how = f"was ended by signal {-code}" if code < 0 else f"ended with status {code}"
         when = "while it ran the log" if self._is_ready else "before it started a node"
+
+        # Status 2 is how argparse exits when a required flag is missing.
         hint = FLAGS_HINT if code == 2 and not self._is_ready else ""
         return ConfigError(f"{self.name} {how} {when}{hint}{self._tail()}")
 
@@ -195,37 +204,51 @@ def _run_module(name: str) -> list[object]:
     raise SystemExit(f"found no node in the package {name}; name it, as in {name}.state:node")
 
 
-def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
-    """Run the program in this process, then exit."""
+def _run_program(words: list[str], identity: list[str]) -> list[object]:
+    """Run a program as Python would, and return the objects among which its node may be."""
+    is_module = words[0] == "-m"
+    name, *own_flags = words[1:] if is_module else words
+    is_file = not is_module and os.path.isfile(name)
+    folder = os.path.dirname(os.path.abspath(name)) if is_file else os.getcwd()
+    if not (is_file or is_module) and (located := _locate_module(name)):
+        folder, name = located
+        is_module = True
+
+    # Replace the folder that Python has added for our own script with the program's.
+    if not getattr(sys.flags, "safe_path", False):  # with that flag, it has added none
+        del sys.path[0]
+    sys.path.insert(0, folder)
+
+    # A program takes its node's flags from the command line, or from an environment variable.
+    sys.argv = [name, *identity, *own_flags]
+    vars(raft)["_flags_in"] = lambda variable: identity
+
+    if is_file:
+        return [*runpy.run_path(name, run_name="__main__").values()]
+    if is_module:
+        return _run_module(name)
+    return [pkgutil.resolve_name(name)]
+
+
+def _run_child(words: list[str], identity: list[str], output: str) -> NoReturn:
+    """Run the program in the forked child, with the node's flags `identity`.
+
+    The child has a copy of the tool's stack, so it must exit here, whatever the program raises.
+    """
     status = 1
     try:
-        for number, path, flags in ((0, os.devnull, os.O_RDONLY), (1, output, WRITING)):
-            os.dup2(os.open(path, flags, 0o600), number)
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.dup2(os.open(output, WRITING, 0o600), 1)
         os.dup2(1, 2)
         sys.stderr = sys.__stderr__ or sys.stderr  # our caller may have redirected it
+
+        # From here on, starting a node never returns. A web application only defines its node,
+        # and leaves the start to its server, so we do that in the server's place.
         vars(node)["Engine"] = Player
-        is_module = words[0] == "-m"
-        name, *own = words[is_module:]
-        is_file = not is_module and os.path.isfile(name)
-        folder = os.path.dirname(os.path.abspath(name)) if is_file else os.getcwd()
-        if not (is_file or is_module) and (located := _locate_module(name)):
-            folder, name = located
-            is_module = True
-        if not getattr(sys.flags, "safe_path", False):  # otherwise Python added no folder
-            del sys.path[0]
-        sys.path.insert(0, folder)
-        sys.argv = [name, *identity, *own]
-        vars(raft)["_flags_in"] = lambda variable: identity
-        if is_file:
-            found = [*runpy.run_path(name, run_name="__main__").values()]
-        elif is_module:
-            found = _run_module(name)
-        else:
-            found = [pkgutil.resolve_name(name)]
-        for one in found:  # a web server would start it
-            if isinstance(one, node.RaftNode):
-                one.is_shared = False
-                one.start()
+        for found in _run_program(words, identity):
+            if isinstance(found, node.RaftNode):
+                found.is_shared = False
+                found.start()
         status = 0
     except SystemExit as error:
         status = error.code if isinstance(error.code, int) else int(error.code is not None)

@@ -1,6 +1,8 @@
 """Tracks the keys that one command touches, across all databases.
 
-Machines keep their state in named databases, and one command can change several machines.
+Each database has a tracker that notes the keys used between its `begin` and `end`. One tracker is
+not enough here: machines keep their state in named databases, and a command can change several of
+them, or create one. This module starts and stops all trackers together, and merges their notes.
 """
 
 from __future__ import annotations
@@ -25,9 +27,10 @@ UNCHANGED: Final = _nothing()
 
 
 class KeyRecorder:
-    """Tracks all databases while a command at `target` runs.
+    """Tracks all databases while a command runs. `target` selects the command's own database.
 
-    Keys outside database 0 are reported as (number or name, key).
+    Call `begin` before each run, and either `digest` or `keys` after it. Keys outside database 0
+    are reported as (number or name, key).
     """
 
     def __init__(self, main: Store, target: int) -> None:
@@ -44,38 +47,39 @@ class KeyRecorder:
     def begin(self) -> None:
         """A command is about to run."""
         if self._count != len(self._databases):
-            self._look_up()
+            self._refresh_stores()
         self._own.tracker.digest.begin()
         for store in self._others:
             store.tracker.digest.begin()
 
-    def _look_up(self) -> list[Store]:
+    def _refresh_stores(self) -> list[Store]:
         """Refresh the list of databases and return the new ones."""
         known = [store for store in self._databases.all() if store is not self._own]
         new = [store for store in known if store not in self._others]
         self._others, self._count = known, len(self._databases)
         return new
 
-    def _entered(self) -> list[Store]:
-        """The databases that this command created. It wrote everything in them."""
-        return [] if self._count == len(self._databases) else self._look_up()
+    def _created_stores(self) -> list[Store]:
+        """Return the databases that the command created. All their keys count as changed."""
+        return [] if self._count == len(self._databases) else self._refresh_stores()
 
     def digest(self, name: str) -> int:
         """Finish tracking, and return a 64-bit digest of the changes."""
         own = self._own
         total = own.tracker.digest.end(name, own.data, own.deadlines)
         for store in self._others:
-            word = store.tracker.digest.end("", store.data, store.deadlines)
-            if word != UNCHANGED:
-                total = mix(total, mix(digest(store.number), word))
-        for store in self._entered():
+            change = store.tracker.digest.end("", store.data, store.deadlines)
+            if change != UNCHANGED:
+                total = mix(total, mix(digest(store.number), change))
+        for store in self._created_stores():
             total = mix(total, mix(digest(store.number), digest(dict(store.data))))
         return total
 
     def keys(self) -> tuple[Keys, Keys] | None:
-        """Finish tracking. Returns the changed keys in order, and those that were only fetched.
+        """Finish tracking. Return the changed keys in order, and those that were only *fetched*.
 
-        Returns None if the command touched more keys than can be tracked.
+        A fetched key holds a container that the command got, and whose digest has not changed.
+        Returns None if the command cleared a database, or touched more keys than can be tracked.
         """
         changed: Keys = []
         fetched: Keys = []
@@ -89,8 +93,9 @@ class KeyRecorder:
             number = store.number
             changed += ((number, key) for key in touched[0]) if number else touched[0]
             fetched += ((number, key) for key in touched[1]) if number else touched[1]
-        for store in self._entered():
+        for store in self._created_stores():
             changed += ((store.number, key) for key in store.data)
-            # Another node may have had this store already, and its tracker has given up.
+            # Apply the tracker's limit here too. The node that we are compared with may have had
+            # this database already, and both must give the same answer.
             is_known = is_known and len(store.data) <= thresholds.digested_keys_max
         return (changed, fetched) if is_known else None

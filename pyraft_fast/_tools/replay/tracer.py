@@ -1,7 +1,10 @@
 """Records the effect of each command during a replay.
 
-A `Tracer` replaces the node's running digest (`_server.digests.running_digest`). It uses the
-same notes of touched keys, but covers every command and also sees the replies.
+A node's applier lets its `RunningDigest` wrap commands, to hash their changes. A `Tracer` takes
+that place, and has an observer wrap them instead. So the applier needs no code for tracing.
+
+There is an observer for each pass of `comparison`. `Checksums` reduces every command to checksums,
+which show where two programs differ. `Trace` then records just those places in full.
 """
 
 from __future__ import annotations
@@ -19,8 +22,8 @@ from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 
-BLOCK_WORDS: Final = 3 * 4096
-WIDE: Final = 3  # the protocol version that tells most types apart
+BLOCK_NUMBERS: Final = 3 * 4096
+RESP3: Final = 3  # the protocol version that tells most types apart
 NOBODY: Final = ("", 0, "")
 Function: TypeAlias = Callable[[Any, list[Any]], Any]
 
@@ -33,11 +36,11 @@ class CommandObserver(Protocol):
 
 
 class Tracer(RunningDigest):
-    """Passes every command to a watcher."""
+    """A stand-in for the running digest, which lets `observer` wrap every command."""
 
-    def __init__(self, store: Store, watcher: CommandObserver) -> None:
+    def __init__(self, store: Store, observer: CommandObserver) -> None:
         super().__init__(ALL, store)
-        self._watcher = watcher
+        self._observer = observer
 
     def begin(self) -> None:
         """An entry is about to apply."""
@@ -45,7 +48,7 @@ class Tracer(RunningDigest):
     def digested(self, command: BoundCommand) -> Any:
         """The command to run in place of `command`."""
         return BoundCommand(
-            command.name, self._watcher.watch(command), 1, UNLIMITED, command.failures
+            command.name, self._observer.watch(command), 1, UNLIMITED, command.failures
         )
 
     def end(self, index: int) -> None:
@@ -53,8 +56,12 @@ class Tracer(RunningDigest):
         self._store.outcome.take()
 
 
-class Words:
-    """Sends three 64-bit words per command: its name's number, its reply and its changes."""
+class Checksums:
+    """Sends three 64-bit numbers for each command that runs, in blocks.
+
+    They are a number for its name, a checksum of its reply, and a digest of its changes. Names are
+    numbered in order of appearance.
+    """
 
     def __init__(self, store: Store, send: Callable[[bytes], None]) -> None:
         self._store = store
@@ -64,17 +71,17 @@ class Words:
         self._counts: Counter[int] = Counter()
 
     def watch(self, command: BoundCommand) -> Function:
-        """Wrap a command so that each run adds its three words."""
-        touching = KeyRecorder(self._store, command.target)
+        """Wrap a command so that each run adds its three numbers."""
+        recorder = KeyRecorder(self._store, command.target)
         block, name = self._block, command.name
         number = self._names.setdefault(name, len(self._names))
 
         def run(node: Any, words: list[Any]) -> Any:
-            touching.begin()
+            recorder.begin()
             answer = command.perform(node, words)
-            change = touching.digest(name)
-            block.extend((number, crc32c(encode(answer, WIDE, command)), change))
-            if len(block) >= BLOCK_WORDS:
+            change = recorder.digest(name)
+            block.extend((number, crc32c(encode(answer, RESP3, command)), change))
+            if len(block) >= BLOCK_NUMBERS:
                 self.flush()
             return answer
 
@@ -93,27 +100,34 @@ class Words:
 
 
 class Trace:
-    """Records selected commands in full, and the last writer of selected keys."""
+    """Records selected commands in full, and the last writer of selected keys.
+
+    `numbers` selects commands by their position in the replay, counted from 0.
+    """
 
     def __init__(self, store: Store, numbers: Iterable[int], keys: Iterable[Any]) -> None:
-        self.seen: dict[int, list[Any]] = {}  # index, command, answer, [key, is changed, held]
+        # The selected commands by number, as [index, command line, packed reply, touched keys].
+        # Each of those keys is [key, whether it changed, its value and deadline].
+        self.seen: dict[int, list[Any]] = {}
         self._store = store  # its `version` is the index of the entry
         self._numbers = frozenset(numbers)
         self._keys = dict.fromkeys(keys)
         self._names = frozenset(map(name_of, self._keys))
         self._number = -1
+
+        # The three kinds of evidence for `writers`. A command is [name, index, command line].
         self._wrote: dict[Any, list[Any]] = {}
-        self._named: dict[Any, list[Any]] = {}  # or fetched: a possible writer
+        self._named: dict[Any, list[Any]] = {}
         self._wrote_all: list[Any] = []
 
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command so that its runs are traced."""
-        touching = KeyRecorder(self._store, command.target)
+        recorder = KeyRecorder(self._store, command.target)
 
         def run(node: Any, words: list[Any]) -> Any:
-            touching.begin()
+            recorder.begin()
             answer = command.perform(node, words)
-            self._ran(command.name, words, answer, touching.keys())
+            self._ran(command.name, words, answer, recorder.keys())
             return answer
 
         return run
@@ -121,6 +135,7 @@ class Trace:
     def _ran(
         self, name: str, words: list[Any], answer: Any, touched: tuple[list[Any], list[Any]] | None
     ) -> None:
+        """Record a command that has just run. `touched` is the result of `KeyRecorder.keys`."""
         self._number += 1
         index = self._store.version
         changed, fetched = touched or ([], [])
@@ -128,21 +143,29 @@ class Trace:
             keys = [*((key, True) for key in changed), *((key, False) for key in fetched)]
             held = [[key, is_changed, held_by(self._store, key)] for key, is_changed in keys]
             self.seen[self._number] = [index, command_line(words), pack_value(answer), held]
-        if touched is None:
+
+        if touched is None:  # it may have overwritten any key, as FLUSHALL does
             self._wrote.clear()
             self._wrote_all = [name, index, command_line(words)]
-        named = [*map(name_of, fetched), *(word for word in words if isinstance(word, str))]
-        both = (self._wrote, changed, self._keys), (self._named, named, self._names)
-        for known, used, wanted in both:
-            mine = [key for key in used if key in wanted]
-            if mine:
-                by = [name, index, command_line(words)]
-                known.update((key, by) for key in mine)
+
+        mentioned = [*map(name_of, fetched), *(word for word in words if isinstance(word, str))]
+        written = [key for key in changed if key in self._keys]
+        named = [key for key in mentioned if key in self._names]
+        if written or named:
+            writer = [name, index, command_line(words)]
+            self._wrote.update(dict.fromkeys(written, writer))
+            self._named.update(dict.fromkeys(named, writer))
 
     def writers(self) -> list[list[Any]]:
-        """[key, name, index, command] for each key's likely last writer; name is "" if none."""
+        """Return [key, command name, index, command line] for each key's likely last writer.
+
+        If no command is known to have changed a key, we take the last one whose keys could not be
+        tracked, or else the last that mentioned it. Failing that too, the name is "".
+        """
         found = []
         for key in self._keys:
-            by = self._wrote.get(key) or self._wrote_all or self._named.get(name_of(key)) or NOBODY
-            found.append([key, *by])
+            writer = (
+                self._wrote.get(key) or self._wrote_all or self._named.get(name_of(key)) or NOBODY
+            )
+            found.append([key, *writer])
         return found
