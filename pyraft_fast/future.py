@@ -149,7 +149,7 @@ class Future(AwaitableCall[Any]):
 
     __slots__ = (
         "_callbacks", "_done", "_is_seen", "_lock", "_source", "_traceback", "_waiters", "cmd",
-        "giver", "is_abandoned", "is_paused", "value", "worker_offset",
+        "is_abandoned", "is_paused", "resolver_thread_id", "value", "worker_offset",
     )  # fmt: skip
 
     _traceback: TracebackType | None  # where the program raised the answer; set only for errors
@@ -158,7 +158,7 @@ class Future(AwaitableCall[Any]):
         self.cmd = cmd
         self.worker_offset = worker_offset
         self.value: Any = None
-        self.giver = 0  # id of the thread that will answer, if known; it must not wait
+        self.resolver_thread_id = 0  # the thread that will answer, if known; it must not wait
         self._done = self._is_seen = self.is_abandoned = self.is_paused = False
         self._lock = threading.Lock()
         self._waiters: list[threading.Lock] = []
@@ -201,7 +201,7 @@ class Future(AwaitableCall[Any]):
         thread that has to answer, as a handler of the same node would.
         """
         if not self._done:
-            if self.giver and self.giver == threading.get_ident():
+            if self.resolver_thread_id and self.resolver_thread_id == threading.get_ident():
                 raise RaftException(
                     "a handler must not wait for a command of its own node; return the future, "
                     "or call the other handler's function directly"
@@ -216,7 +216,7 @@ class Future(AwaitableCall[Any]):
     def _to_raise(self, error: BaseException) -> BaseException:
         if not isinstance(error, RaftException):
             return error.with_traceback(None)
-        if self.giver == threading.get_ident():
+        if self.resolver_thread_id == threading.get_ident():
             return own(error)  # a handler must catch the same errors on nodes of every release
         return with_class_of_cause(error).with_traceback(getattr(self, "_traceback", None))
 

@@ -6,7 +6,7 @@ caller should get the same value or exception wherever the node is. And if an an
 call must be retried without adding the order twice.
 
     node[Orders].add(...) ─► methods ─► program ─┬─► the serving thread of this process
-                                                 └─► worker_lines ─► the process with the node
+                                                 └─► node_connections ─► the process with the node
     client[Orders].add(...) ─► methods ─► pyraft_fast.client ─► a member's client port
 
 The *program* is the user's code that has made the node. Under a web server, it runs in several
@@ -36,9 +36,9 @@ The modules
     program           sends each attempt of a program's call to wherever its node is
     timers            a timer thread for those calls
     blocked_threads   interrupts a thread that waits in a blocking command
-    worker_lines      a worker's connections to the node
+    node_connections  a worker's connections to the node
     worker_frames     the messages on those connections
-    async_line        an event loop's connection to a client port
+    async_connection  an event loop's connection to a client port
     packed_calls      the node's side of a Python client's calls
     answers           decodes the answers of retried writes, and encodes errors
     failures          rebuilds exceptions from error replies

@@ -4,7 +4,7 @@ Each command has an ordinary signature, so frameworks can inspect it. For exampl
 `app.put("/orders/{id}")(node[Orders].add)` makes it a FastAPI route.
 
     node[Orders]         `MachineCalls` gives a `Calls` proxy, whose methods return awaitables
-    node.sync[Orders]    `Waiting` gives a proxy whose methods block
+    node.sync[Orders]    `BlockingCalls` gives a proxy whose methods block
     ordered calls        `OrderedSender` gives a `Calls` proxy that sends one call at a time
 
 A proxy only encodes the arguments. Its node or client supplies `ask`, the function that sends them.
@@ -120,7 +120,7 @@ def _make_method(
     return call
 
 
-class Waiting:
+class BlockingCalls:
     """Blocking calls for threads: `node.sync[Orders].add(...)` returns the result itself."""
 
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
@@ -145,7 +145,7 @@ class MachineCalls:
         self._find = find  # raises if there is no such machine
         self._ask = ask
         self._by_class: dict[type[Machine], Any] = {}
-        self.sync = Waiting(find, partial(ask, blocks=True))
+        self.sync = BlockingCalls(find, partial(ask, blocks=True))
 
     def __getitem__(self, kind: type[M]) -> type[M]:
         self._find(kind)

@@ -166,7 +166,7 @@ class Operation:
         """Seconds until the timeout."""
         return max(0.001, self.deadline - now)
 
-    def goes_on(self, now: float) -> None:
+    def restart_timeout(self, now: float) -> None:
         """Restart the timeout. The time that a command blocks on a healthy node does not count."""
         self.deadline = now + self._seconds
 
@@ -211,18 +211,18 @@ class Operation:
         # A plain call has no deadline, and is retried only if it gets one here.
         is_too_late = self._is_too_late_by_mistake(error, now)
         if (has_no_node or is_too_late) and self.deadline == inf:
-            self.goes_on(now)
+            self.restart_timeout(now)
         if self.deadline == inf:
             return self._explained(error)
 
         # An error that no retry would cure is final, unless it may hide an earlier success.
-        if not (is_too_late or self._is_passing(error)):
+        if not (is_too_late or self._is_transient(error)):
             if was_probe or not self._stays_in_doubt(error):
                 return self._explained(error)
             self._is_probe_due = True
 
         if self._was_blocked(now):
-            self.goes_on(now)
+            self.restart_timeout(now)
         self._last_error = error
         return self._next_attempt(now, has_no_node)
 
@@ -240,7 +240,7 @@ class Operation:
             pause = min(pause, TAKEOVER_PAUSE_SECONDS)
         return pause if now + pause < self.deadline else self.timed_out()
 
-    def _is_passing(self, error: BaseException) -> bool:
+    def _is_transient(self, error: BaseException) -> bool:
         """Whether another attempt may fare better. The program's own errors are final."""
         if not isinstance(error, RaftException):
             return isinstance(error, OSError)

@@ -7,7 +7,7 @@ makes the attempts.
                          ▲              └───────► PendingCall.failed ─► a pause ─┐
                          └───────────────────────────────────────────────────────┘
 
-Each write in flight needs a session, which the cluster has to store. So only `UNDER_WAY_MAX` writes
+Each write in flight needs a session, which the cluster has to store. So only `IN_FLIGHT_MAX` writes
 are in flight, and the others queue. A queued call's timeout restarts whenever a call ahead of it is
 answered: a long backlog only delays it, but an outage fails it. Reads have a queue of their own.
 Blocking commands bypass the queues, since they could hold their places forever.
@@ -27,7 +27,7 @@ from pyraft_fast._calling.timers import LoopClock
 from pyraft_fast.errors import TryAgain, Unavailable
 from pyraft_fast.future import Future
 
-UNDER_WAY_MAX: Final = 1000  # writes in flight, and as many reads
+IN_FLIGHT_MAX: Final = 1000  # writes in flight, and as many reads
 # A connection writes to its socket once it has gathered this many calls. If it waited for all of a
 # burst, the node would idle while the program makes them, and the program while the node runs them.
 GATHERED_MAX: Final = 16
@@ -37,7 +37,7 @@ ARMED_SECONDS_MAX: Final = 1.0
 SCAN_SECONDS: Final = 0.00001
 
 
-class Carrier(Protocol):
+class CallTransport(Protocol):
     """The connection on which a call's attempt is in flight."""
 
     def interest_changed(self, call: PendingCall) -> None:
@@ -50,12 +50,12 @@ class Carrier(Protocol):
 class PendingCall(Future):
     """The answer to a command that may need several attempts."""
 
-    __slots__ = ("_is_late", "_is_sent", "_sender", "carrier", "number", "operation", "queue")
+    __slots__ = ("_is_late", "_is_sent", "_sender", "number", "operation", "queue", "transport")
 
     def __init__(self, sender: Sender, operation: Operation, target: int = 0) -> None:
         Future.__init__(self, operation.words, target)
         self.operation = operation
-        self.carrier: Carrier | None = None
+        self.transport: CallTransport | None = None
         self.number = 0  # the id of the current attempt on its connection
         self.queue: SendQueue | None = None  # where the call waits, or holds a place
         self._sender = sender
@@ -83,7 +83,7 @@ class PendingCall(Future):
         """Schedule a retry, or end the call, as `Operation.failed` decides from these arguments."""
         sender = self._sender
         outcome = self.operation.failed(error, sender.clock.time(), is_lost, has_no_node)
-        self.carrier = None
+        self.transport = None
         self._is_sent = False
         if isinstance(outcome, BaseException):
             self._take_traceback(self._source)
@@ -93,7 +93,7 @@ class PendingCall(Future):
 
     def finish(self, value: Any) -> None:
         """End the attempts, and give the caller this answer or error."""
-        self.carrier = None
+        self.transport = None
         self.operation.end()
         self._sender.ended(self, value)
         self.set(value)
@@ -126,21 +126,23 @@ class PendingCall(Future):
     def abandon(self) -> None:
         """Give up the answer, so that a blocking command stops waiting on the node."""
         Future.abandon(self)
-        self._tell_carrier()
+        self._tell_transport()
 
     def _pause_changed(self) -> None:
         Future._pause_changed(self)
-        self._tell_carrier()
+        self._tell_transport()
 
-    def _tell_carrier(self) -> None:
-        carrier = self.carrier
-        if carrier is not None and self.operation.kind.waits:
-            carrier.interest_changed(self)
+    def _tell_transport(self) -> None:
+        transport = self.transport
+        if transport is not None and self.operation.kind.waits:
+            transport.interest_changed(self)
 
     def _wait(self, timeout: float | None, left: float | None = None) -> None:
         """Block for the answer. The connection may use this thread to read its socket meanwhile."""
-        carrier = self.carrier
-        Future._wait(self, timeout, None if carrier is None else carrier.wait_for(self, timeout))
+        transport = self.transport
+        Future._wait(
+            self, timeout, None if transport is None else transport.wait_for(self, timeout)
+        )
 
 
 class SendQueue:
@@ -150,7 +152,7 @@ class SendQueue:
         self.waiting: OrderedDict[PendingCall, None] = OrderedDict()
         self.answered_at = -inf  # when the queue last moved because a call got its answer
         self._lock = threading.RLock()  # a signal handler may make a call
-        self._free_places = UNDER_WAY_MAX
+        self._free_places = IN_FLIGHT_MAX
 
     def enter(self, call: PendingCall) -> bool:
         """Give a call a place. Returns False if it has to wait."""

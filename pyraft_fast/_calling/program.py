@@ -21,13 +21,13 @@ from pyraft_fast._calling import blocked_threads
 from pyraft_fast._calling.answers import decode_answer
 from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.failures import OURS, failure_of
-from pyraft_fast._calling.methods import Ask, MachineCalls, OrderedSender, Waiting
+from pyraft_fast._calling.methods import Ask, BlockingCalls, MachineCalls, OrderedSender
+from pyraft_fast._calling.node_connections import NodeConnections
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
 from pyraft_fast._calling.sessions import ClusterClock, Sessions
 from pyraft_fast._calling.timers import LoopClock, Timers
 from pyraft_fast._calling.worker_frames import CALL, REQUEST, write_call
-from pyraft_fast._calling.worker_lines import WorkerLines
 from pyraft_fast._commands.data.once import END
 from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
 from pyraft_fast._commands.raft_spellings import respelled
@@ -58,7 +58,7 @@ def too_many_calls() -> TryAgain:
 class RemoteOwner(Protocol):
     """The node, as seen from a process that does not run it."""
 
-    lines: WorkerLines
+    connections: NodeConnections
 
 
 class ProgramEngine(Protocol):
@@ -106,7 +106,7 @@ def _call_command(send: Ask, values: tuple[object, ...]) -> Answer[Any]:
     return Answer(send(command.words), command)  # type: ignore[arg-type]  # it needs only `take`
 
 
-class BlockingRetryingCalls(Waiting):
+class BlockingRetryingCalls(BlockingCalls):
     """Retried calls for threads, which return the result itself."""
 
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask, send: Ask) -> None:
@@ -326,8 +326,8 @@ class ProgramSender(Sender):
         now = self.clock.time()
         remote = engine.elsewhere()
 
-        if remote is not None and remote.lines.why_not_ready is not None:
-            call.failed(remote.lines.no_node(), has_no_node=True)
+        if remote is not None and remote.connections.why_not_ready is not None:
+            call.failed(remote.connections.no_node(), has_no_node=True)
         elif operation.kind.is_write and now > self.cluster_clock.sampled_at + SAMPLE_SECONDS:
             # The envelope's deadline needs a recent sample of the cluster's clock. A thread that is
             # about to block would not read the answer to that, so the timer thread asks instead.
@@ -342,17 +342,17 @@ class ProgramSender(Sender):
         elif call.packed is None:
             level = None if call.level is None else str(call.level)
             message = [CALL, 0, operation.envelope(now), write_call(call.cmd), level]
-            remote.lines.send(call, message, blocks)
+            remote.connections.send(call, message, blocks)
         else:
             message = [REQUEST, 0, operation.envelope(now), call.packed, call.worker_offset]
-            remote.lines.send(call, message, blocks)
+            remote.connections.send(call, message, blocks)
 
     def _sample_clock(self, call: ProgramCall) -> None:
         """Ask for the cluster's time, and go on with the call when the answer arrives."""
         sent = self.clock.time()
         sampling = self.node.engine.submit(["RAFT.CLOCK"])
         call.depend_on(sampling)
-        call.giver = sampling.giver
+        call.resolver_thread_id = sampling.resolver_thread_id
         sampling.add_done_callback(partial(self._sampled, call, sent))
 
     def _sampled(self, call: ProgramCall, sent: float, sampling: Future) -> None:
@@ -371,7 +371,7 @@ class ProgramSender(Sender):
         else:
             attempt = engine.submit_here(wrap(envelope, words), call.worker_offset)
         call.depend_on(attempt)
-        call.giver = attempt.giver
+        call.resolver_thread_id = attempt.resolver_thread_id
         attempt.add_done_callback(partial(self._answered, call))
 
     def _answered(self, call: ProgramCall, attempt: Future) -> None:

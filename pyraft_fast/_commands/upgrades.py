@@ -20,7 +20,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 
 MIGRATE: Final = "migrate"  # begins the name of each log entry that changes the machines' catalog
-COMPUTED_STEP: Final = f"{MIGRATE} computed"  # one whose effect the leader's stage computes
+COMPUTED_STEP: Final = f"{MIGRATE} computed"  # one whose effect the leader's pipeline computes
 
 
 def is_converting(store: Store) -> bool:

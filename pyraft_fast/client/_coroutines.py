@@ -24,7 +24,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from pyraft_fast._calling.async_line import AsyncLine, within
+from pyraft_fast._calling.async_connection import AsyncConnection, within
 from pyraft_fast._calling.methods import Calls
 from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._calling.pending import PendingCall, Sender
@@ -186,8 +186,8 @@ class ClusterSender(Sender):
         self.pid = os.getpid()
         self._client = client
         self._cluster = client._cluster
-        self._connections: set[AsyncLine] = set()  # every connection that may still be open
-        self._shared: dict[PoolKey, AsyncLine] = {}
+        self._connections: set[AsyncConnection] = set()  # every connection that may still be open
+        self._shared: dict[PoolKey, AsyncConnection] = {}
         self._connecting: defaultdict[PoolKey, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._tasks: set[asyncio.Task[Any]] = set()  # asyncio keeps only weak references
         self._is_closed = False
@@ -218,7 +218,7 @@ class ClusterSender(Sender):
         key = group, is_for_calls
 
         if operation.kind.waits:
-            call.carrier = BlockingAttempt(self._spawn(call, self._attempt_blocking(call, key)))
+            call.transport = BlockingAttempt(self._spawn(call, self._attempt_blocking(call, key)))
         elif (connection := self._usable_connection(key)) is not None:
             self._send_on(connection, call)
             for address in group.claim_refresh(connection.member, time.monotonic()):
@@ -247,7 +247,7 @@ class ClusterSender(Sender):
         task.add_done_callback(ended)
         return task
 
-    def _send_on(self, connection: AsyncLine, call: ClientCall) -> None:
+    def _send_on(self, connection: AsyncConnection, call: ClientCall) -> None:
         call.operation.member = connection.member
         if not call.may_send():
             return
@@ -295,7 +295,7 @@ class ClusterSender(Sender):
             while not (await asyncio.wait([answer], timeout=silence))[0]:
                 if not await self._check_member(key[0], member):
                     raise TimeoutError(f"no answer within {silence:g} s")
-                operation.goes_on(time.monotonic())
+                operation.restart_timeout(time.monotonic())
             reply = answer.result()
         except OSError as error:
             attempt.set_exception(error)
@@ -309,7 +309,7 @@ class ClusterSender(Sender):
     async def close(self) -> None:
         """End the sessions, close all connections, and fail the commands that are unanswered."""
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
-            for group, farewell in self._cluster.farewells():
+            for group, farewell in self._cluster.end_session_commands():
                 connection = await self._get_connection((group, False), CONNECT_SECONDS)
                 await within(CONNECT_SECONDS, connection.ask(farewell)[0], "no answer")
 
@@ -325,7 +325,7 @@ class ClusterSender(Sender):
 
     # Connections
 
-    def _usable_connection(self, key: PoolKey) -> AsyncLine | None:
+    def _usable_connection(self, key: PoolKey) -> AsyncConnection | None:
         """The shared connection, if it is open and goes to the current member."""
         connection = self._shared.get(key)
         group = key[0]
@@ -333,11 +333,11 @@ class ClusterSender(Sender):
             return None
         return connection if group.may_reuse(connection.cluster) else None
 
-    async def _get_connection(self, key: PoolKey, seconds: float) -> AsyncLine:
+    async def _get_connection(self, key: PoolKey, seconds: float) -> AsyncConnection:
         """Return the shared connection, and wait up to `seconds` if it has to be opened."""
         return await within(seconds, self._open_shared(key), "no connection")
 
-    async def _open_shared(self, key: PoolKey) -> AsyncLine:
+    async def _open_shared(self, key: PoolKey) -> AsyncConnection:
         """Open the shared connection if necessary. One task connects while the others wait."""
         async with self._connecting[key]:
             connection = self._usable_connection(key)
@@ -348,7 +348,7 @@ class ClusterSender(Sender):
                 self._shared[key] = connection
         return connection
 
-    async def _connect(self, key: PoolKey, member: Address, silence: float) -> AsyncLine:
+    async def _connect(self, key: PoolKey, member: Address, silence: float) -> AsyncConnection:
         """Open a connection and do the handshake. Raises OSError or RaftException.
 
         The connection fails if it owes a reply and is silent for `silence` seconds; 0 means never.
@@ -356,7 +356,9 @@ class ClusterSender(Sender):
         group, is_for_calls = key
         if self._is_closed:
             raise ConnectionResetError("this client is closed")
-        connection = await AsyncLine.open(member, silence, CONNECT_SECONDS, self._cluster.context)
+        connection = await AsyncConnection.open(
+            member, silence, CONNECT_SECONDS, self._cluster.context
+        )
         self._connections = {other for other in self._connections if other.is_open}
         self._connections.add(connection)
 

@@ -33,7 +33,7 @@ from pyraft_fast._base.limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast._base.refusals import is_machine_redirection, redirection
 from pyraft_fast._calling.failures import failure_of, failures_with
 from pyraft_fast._calling.operation import READ, CommandKind, Operation
-from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
+from pyraft_fast._calling.sessions import ClusterClock, Sessions, end_session_commands
 from pyraft_fast._commands.envelope import unwrap_answer
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
@@ -402,11 +402,11 @@ class ClusterState:
         self.kinds[name] = kind
         return kind
 
-    def farewells(self) -> list[tuple[ClusterState, bytes]]:
+    def end_session_commands(self) -> list[tuple[ClusterState, bytes]]:
         """The commands that end all sessions, each with the group to send it to."""
         sessions = [*self.sessions.close(), *self.typed_sessions.close()]
         if not self.map.is_sharded:
-            return [(self, encode_command(words)) for words in farewells(sessions)]
+            return [(self, encode_command(words)) for words in end_session_commands(sessions)]
 
         # A session may have written to any group that we have used. Each group must remember it
         # until no delayed write can run any more, and needs that time by its own clock.
@@ -415,7 +415,9 @@ class ClusterState:
             if number in self.map.members and group.clock.is_known:
                 for session in sessions:
                     session.latest_ms = group.clock.time_ms(session.latest + CLOCK_MARGIN_SECONDS)
-                found += [(group, encode_command(words)) for words in farewells(sessions)]
+                found += [
+                    (group, encode_command(words)) for words in end_session_commands(sessions)
+                ]
         return found
 
 
@@ -559,8 +561,8 @@ class ClusterOperation(Operation):
             raise outcome
         return outcome
 
-    def _is_passing(self, error: BaseException) -> bool:
-        return error is self._redirection or Operation._is_passing(self, error)
+    def _is_transient(self, error: BaseException) -> bool:
+        return error is self._redirection or Operation._is_transient(self, error)
 
     def _pause(self, member_count: int = 1) -> float:
         """Fail over, unless the member has only redirected us. Returns the backoff in seconds."""

@@ -21,7 +21,7 @@ from collections.abc import Iterable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from pyraft_fast._calling.methods import Waiting
+from pyraft_fast._calling.methods import BlockingCalls
 from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._config.address import Address
@@ -110,7 +110,7 @@ class Client(BaseClient):
             answer.set(self._run(words, kind, None))
             return answer
 
-        return Waiting(lambda kind: None, call_sender(machine, send))[machine]
+        return BlockingCalls(lambda kind: None, call_sender(machine, send))[machine]
 
     def snapshot(self, machine: type[M], *others: type[Machine]) -> AbstractContextManager[M]:
         """A read-only copy of a machine in this process: `with client.snapshot(Desk) as desk`.
@@ -139,7 +139,7 @@ class Client(BaseClient):
             return
 
         with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
-            for group, farewell in self._cluster.farewells():
+            for group, farewell in self._cluster.end_session_commands():
                 connection = self._get_connection((group, False), CONNECT_SECONDS)
                 try:
                     connection.set_timeout(CONNECT_SECONDS)
@@ -245,7 +245,7 @@ class Client(BaseClient):
                     and self._check_member(group, connection.member, self.silence)
                 ):
                     raise
-                operation.goes_on(time.monotonic())
+                operation.restart_timeout(time.monotonic())
 
     # Connections
 

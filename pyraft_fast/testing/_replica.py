@@ -16,7 +16,7 @@ import os
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.blocking import PendingRead
@@ -134,12 +134,12 @@ class SimulatedSender(ProgramSender):
     ) -> Future:
         """Send a call. One with a timeout is retried, so waiting for it must advance the clock."""
         ask = partial(super().ask, words, blocks, level, timeout)
-        engine: SimulatedEngine = self.node.engine
+        engine = cast(SimulatedEngine, self.node.engine)
         return ask() if timeout is None else engine.drive(ask)
 
     def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
         """See `ProgramSender`."""
-        engine: SimulatedEngine = self.node.engine
+        engine = cast(SimulatedEngine, self.node.engine)
         return engine.drive(partial(super().retry, words, blocks, timeout))
 
 
@@ -261,4 +261,4 @@ class InProcessReplica(NodeService):
         shard.proposer.drop_session(error)
         shard.refuse_unsent(error)
         shard.drop_consensus()
-        shard.settle()
+        shard.flush_replies()

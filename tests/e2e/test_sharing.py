@@ -22,7 +22,7 @@ import pytest
 import redis
 
 from pyraft_fast import Node
-from pyraft_fast._calling.worker_lines import WorkerLine
+from pyraft_fast._calling.node_connections import NodeConnection
 from pyraft_fast._server.relay import rendezvous
 from pyraft_fast._storage.names import calls_socket_name, socket_name
 from pyraft_fast.errors import HandlerError, NoAnswer, StartError, TryAgain
@@ -191,7 +191,7 @@ def test_writes_happen_once_when_the_owner_ends(
 def test_a_write_whose_answer_was_lost_is_not_repeated(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def lose(line: WorkerLine) -> list[Any]:
+    def lose(line: NodeConnection) -> list[Any]:
         if read_line(line):
             monkeypatch.undo()
             os.kill(owner.pid, signal.SIGKILL)
@@ -200,8 +200,8 @@ def test_a_write_whose_answer_was_lost_is_not_repeated(
     owner = server.worker()
     node = server.node()
     node.sync[Shop].up()
-    read_line = WorkerLine._read
-    monkeypatch.setattr(WorkerLine, "_read", lose)
+    read_line = NodeConnection._read
+    monkeypatch.setattr(NodeConnection, "_read", lose)
     assert node.sync[Shop].up() == 2
     assert node.sync[Shop].up() == 3
 

@@ -23,7 +23,7 @@ IN_C = re.compile(
 
 
 def test_only_the_platform_layer_uses_calls_of_linux() -> None:
-    python = [path for path in PYTHON if not {"_runtime/platform.py", "bench"} & set(path.parts)]
+    python = [path for path in PYTHON if not {"platform.py", "bench"} & set(path.parts)]
     c = [path for path in ROOT.glob("ext/*/*") if path.parent.name not in ("platform", "building")]
     found = [(path, IN_PYTHON.search(path.read_text())) for path in python]
     found += [(path, IN_C.search(path.read_text())) for path in c]

@@ -212,7 +212,7 @@ class Clients:
             self._watch(machine, list(words[1:]))
         elif not offset or service.host.store.level > 1:
             service.call(Call(list(words), offset, Future(words)))
-        service.shard.settle()
+        service.shard.flush_replies()
 
     def _watch(self, machine: Machine, keys: list[str]) -> None:
         """Watch keys, then write shortly after if none has changed. Each node decides on its
@@ -261,7 +261,7 @@ class Clients:
             self.simulation.count("direct write")
             return
         service.call(call)
-        service.shard.settle()
+        service.shard.flush_replies()
 
     def _read_directly(self, pending: Pending, future: Future) -> bool:
         """Try to read as a thread of the program does."""
@@ -321,7 +321,7 @@ class Clients:
         future.add_done_callback(self.world.aloud(check))
         self.simulation.count("reused number")
         pending.machine.service.call(Call(words, 0, future))
-        pending.machine.service.shard.settle()
+        pending.machine.service.shard.flush_replies()
 
     def _carried(self, value: Any) -> Any:
         """Convert a reply of RAFT.ONCE into the reply of the write that it wraps."""

@@ -156,7 +156,7 @@ class Diverging:
         future = Future(words)
         if machine.raft is not None:
             machine.call_soon(machine.service.call, Call([*words], 0, future))
-            machine.serving.soon(machine.service.shard.settle)
+            machine.serving.soon(machine.service.shard.flush_replies)
         return future
 
     def _call(self, machine: Machine, *words: Any, until: Callable[[], Any] = bool) -> Any:

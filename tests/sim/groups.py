@@ -366,7 +366,8 @@ def simulate(seed):
         logging.disable(logging.CRITICAL)
         stack.enter_context(patches.patched(pair.groups[0]))
         for module, name, value in (
-            (checks, "NOW", [OwnChecks()]), (lines, "ERRORS", ("",)), (links, "AsyncLine", pair),
+            (checks, "NOW", [OwnChecks()]), (lines, "ERRORS", ("",)),
+            (links, "AsyncConnection", pair),
             (machine, "Settings", make_settings), (chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2]),
             (thresholds, "moved_elements_max", (4, 4, 1000)[seed % 3]), (chunks, "SMALL_BYTES", 32),
             (thresholds, "move_piece_elements", 5),

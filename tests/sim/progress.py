@@ -65,7 +65,7 @@ class Progress:
         future, service = Future(words), machine.service
         if machine.is_up and machine.port_of_clients is not None:
             machine.call_soon(service.call, Call([*words], 0, future))
-            machine.serving.soon(service.shard.settle)
+            machine.serving.soon(service.shard.flush_replies)
         return future
 
     async def _probe(self) -> None:

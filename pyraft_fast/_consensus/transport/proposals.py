@@ -17,7 +17,7 @@ class Proposal:
     batch: int
     count: int
     payload: bytes
-    code: int  # 0, unless it has to pass the leader's stage; see `pipe.BatchToExecute`
+    code: int  # 0, unless it has to pass the leader's pipeline; see `pipe.BatchToExecute`
     time_ms: int  # 0, unless the write pipeline has chosen its time
     traces: bytes  # see `pipe.BatchToExecute`
 

@@ -27,8 +27,8 @@ from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from pyraft_fast._base.limits import CALLS_MAX
+from pyraft_fast._calling.node_connections import NodeConnections
 from pyraft_fast._calling.program import too_many_calls
-from pyraft_fast._calling.worker_lines import WorkerLines
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._commands.blocking import PendingRead
@@ -94,7 +94,7 @@ class RemoteEngine(Protocol):
     """The node in another process of this server; see `relay`. Its methods are the engine's."""
 
     status: dict[str, Any]  # some of its INFO fields
-    lines: WorkerLines
+    connections: NodeConnections
 
     def submit(self, words: Words, target: int, blocks: bool) -> Future: ...
     def catch_up(self) -> Future: ...
@@ -468,7 +468,7 @@ class Engine:
     def stop_with_all(self) -> None:
         """Make `stop` wait for the other nodes' last writes, because they are stopping, too."""
         if self._service is not None:
-            self._service.all_stop = True
+            self._service.is_cluster_stopping = True
 
     def stop(self, timeout: float = STOP_SECONDS) -> None:
         """Shut down cleanly and release all resources, within about `timeout` seconds.
@@ -567,7 +567,7 @@ class Engine:
     def _submit_caught_up(self, words: Words) -> Future:
         """Catch up first and then submit a read, which makes it linearizable at any read level."""
         future, caught_up = Future(words), self.catch_up()
-        future.giver = caught_up.giver
+        future.resolver_thread_id = caught_up.resolver_thread_id
 
         def submit(done: Future) -> None:
             source = done if isinstance(done.value, BaseException) else self.submit(words)
@@ -589,7 +589,7 @@ class Engine:
         # after the outer one has returned.
         service = self._service
         if service is not None and (self.in_loop() or self.in_direct_read()):
-            future.giver = threading.get_ident()
+            future.resolver_thread_id = threading.get_ident()
             direct = None if self.in_loop() else service.direct
             if direct is not None and not direct.allows_inside(level):
                 future.set(TryAgain("this call interrupts a read, and cannot wait for newer data"))
@@ -681,7 +681,7 @@ class Engine:
         try:
             for _ in range(min(len(calls), CALLS_PER_TURN)):
                 service.call(calls.popleft())
-            shard.settle()
+            shard.flush_replies()
         finally:
             if sends:
                 shard.proposer.end_turn()
@@ -716,7 +716,7 @@ class Engine:
     def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         """Schedule `action`, which completes `future`, on the serving loop. Returns `future`."""
         if self.in_loop() or self.in_direct_read():
-            future.giver = threading.get_ident()
+            future.resolver_thread_id = threading.get_ident()
         loop, service = self._loop, self._service
         if loop is not None and service is not None and self.running:
             with contextlib.suppress(RuntimeError):  # the loop has just closed
@@ -779,7 +779,7 @@ class Engine:
             waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
             pending.parked(waiting.abandon)
-            service.shard.settle()
+            service.shard.flush_replies()
 
         self._in_loop_soon(pending, begin)
         return pending

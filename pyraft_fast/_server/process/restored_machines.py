@@ -14,7 +14,7 @@ its tables have timers. So there are two passes, and `Unadjusted` lists what the
     ClassAdjuster   at the first start  asks the program's classes
 
 A backup is a stream of items `(key, type code, value, deadline)`. An item with the code DATABASE
-begins a new store, and its key is that store's *title*, such as "orders.items".
+begins a new store, and its key is that store's *store_name*, such as "orders.items".
 """
 
 from __future__ import annotations
@@ -36,9 +36,13 @@ TASK_LOCK: Final = "leader-tasks"  # a reserved name, so its kind is known witho
 KindsOf: TypeAlias = Callable[[str, int], Kinds | None]  # by a machine's name and version
 
 
-def is_machine_title(title: str) -> bool:
+def is_machine_title(store_name: str) -> bool:
     """Whether a store has a machine's live data, as opposed to the node's own bookkeeping."""
-    return "@" not in title and ":" not in title and title not in (SESSIONS, ANSWERS, HASHES)
+    return (
+        "@" not in store_name
+        and ":" not in store_name
+        and store_name not in (SESSIONS, ANSWERS, HASHES)
+    )
 
 
 class Unadjusted(msgspec.Struct):
@@ -46,14 +50,16 @@ class Unadjusted(msgspec.Struct):
 
     shift_ms: int  # of the old cluster's clock
     machines: dict[str, int] = {}  # with their versions; 0 for one that is not in the catalog
-    tables: set[str] = set()  # titles of the tables that may hold timers, if there is a shift
+    tables: set[str] = set()  # store names of the tables that may hold timers, if there is a shift
     seed: bytes = b""  # of the file that they are in, so that no file is adjusted twice
     has_lacked_classes: bool = False  # the node has already started once without their classes
 
     def only(self, machines: list[str], seed: bytes) -> Unadjusted:
         """Return the work that remains after a start that lacked the classes of `machines`."""
         versions = {machine: self.machines[machine] for machine in machines}
-        tables = {title for title in self.tables if split_store_name(title)[0] in machines}
+        tables = {
+            store_name for store_name in self.tables if split_store_name(store_name)[0] in machines
+        }
         return Unadjusted(self.shift_ms, versions, tables, seed, has_lacked_classes=True)
 
 
@@ -86,43 +92,43 @@ class Adjuster:
         if kinds.machine in COUNTERS:
             self.counters[machine] = kinds.machine
 
-    def _has_timers(self, title: str) -> bool | None:
+    def _has_timers(self, store_name: str) -> bool | None:
         """Whether a table holds timers, or None if the catalog does not say."""
-        machine, table = split_store_name(title)
+        machine, table = split_store_name(store_name)
         return self._catalog[machine].has_timers(table)
 
     def _read_catalog(self, items: Iterable[Item]) -> Iterator[Item]:
         """Pass all items on unchanged, and register the machines that they reveal."""
-        title: int | str = 0
+        store_name: int | str = 0
         for item in items:
             if item[1] == DATABASE:
-                title = item[0]
-                if isinstance(title, str) and is_machine_title(title):
-                    self.add_machine(split_store_name(title)[0])
-            elif title == MACHINES:
+                store_name = item[0]
+                if isinstance(store_name, str) and is_machine_title(store_name):
+                    self.add_machine(split_store_name(store_name)[0])
+            elif store_name == MACHINES:
                 self._catalog[item[0]] = read_kinds(item[2])
                 self.add_machine(item[0])
             yield item
 
     def _adjust_timers(self, items: Iterable[Item]) -> Iterator[Item]:
         """Move timers to the new clock. If asked to, add a *hold* that keeps all from running."""
-        title = ""
+        store_name = ""
         has_timers: bool | None = False
         for key, code, stored, deadline in items:
             if code == DATABASE:
-                title = str(key)
-                has_timers = self._has_timers(title) if "." in title else False
+                store_name = str(key)
+                has_timers = self._has_timers(store_name) if "." in store_name else False
             elif has_timers:
-                self.timer_count += is_machine_title(title)
+                self.timer_count += is_machine_title(store_name)
                 stored = with_clock_reset(stored, self._shift_ms)
-            elif has_timers is None and may_be_timer(title, stored):
+            elif has_timers is None and may_be_timer(store_name, stored):
                 # A guess must not change an item, but it is enough to hold the timers.
                 self.timer_count += 1
                 if self._shift_ms:
-                    self.unadjusted.tables.add(title)
+                    self.unadjusted.tables.add(store_name)
             else:
                 has_timers = False  # all items of a table have one type
-                self.are_timers_held |= title == HOLDS and key == ALL
+                self.are_timers_held |= store_name == HOLDS and key == ALL
             yield key, code, stored, deadline
 
         if self._holds_timers and self.timer_count and not self.are_timers_held:
@@ -163,11 +169,11 @@ class ClassAdjuster(Adjuster):
     def __init__(self, left: Unadjusted, floor: int, kinds_of: KindsOf) -> None:
         super().__init__(left.shift_ms, floor)
         self._timers: set[str] = set()
-        for title in left.tables:
-            machine, table = split_store_name(title)
+        for store_name in left.tables:
+            machine, table = split_store_name(store_name)
             kinds = kinds_of(machine, left.machines.get(machine, 0))
             if kinds is not None and table in kinds.timers:
-                self._timers.add(title)
+                self._timers.add(store_name)
 
         self.lacking: list[str] = []  # the machines for which the program has no class
         for machine, version in sorted(left.machines.items()):
@@ -185,5 +191,5 @@ class ClassAdjuster(Adjuster):
     def add_machine(self, machine: str) -> None:
         """Do nothing, because the first pass has adjusted the machines with a recorded kind."""
 
-    def _has_timers(self, title: str) -> bool:
-        return title in self._timers
+    def _has_timers(self, store_name: str) -> bool:
+        return store_name in self._timers

@@ -110,7 +110,7 @@ class NodeService:
             loop,
             shard.dispatch_table,
             shard.reader,
-            flush_soon=shard.turn.settle_soon,
+            flush_soon=shard.turn.flush_soon,
             members=self._members,
             last_id=last_id,
         )
@@ -154,7 +154,7 @@ class NodeService:
         self.status: dict[str, Any] = {}
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
-        self.all_stop = False  # the whole cluster is stopping
+        self.is_cluster_stopping = False  # the whole cluster is stopping
         self.writes_last_snapshot = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
         self.worker_port: WorkerPort | None = None
@@ -225,7 +225,7 @@ class NodeService:
                     WorkerConnection,
                     self.front,
                     submit=self.call,
-                    settle=self.shard.settle,
+                    settle=self.shard.flush_replies,
                     admits=admits,
                 )
                 self.ports.add(self.system.make_client_port(self.loop, listener, connect))
@@ -309,7 +309,7 @@ class NodeService:
         self.front.gate.close(error)
         shard.proposer.drop_session(error if is_applied else sent)
         shard.refuse_unsent(error)
-        shard.settle()  # attempts that were in flight get their own errors first
+        shard.flush_replies()  # attempts that were in flight get their own errors first
         self.waits.end_all(error)
         close_all(self.host, out)
 
@@ -416,6 +416,6 @@ class NodeService:
         if not self.state.is_stopping:
             self.state.begin_stop()
             self.startup_access.save()
-            self.all_stop = self.all_stop or is_stopping_all()
+            self.is_cluster_stopping = self.is_cluster_stopping or is_stopping_all()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

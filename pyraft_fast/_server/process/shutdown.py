@@ -60,7 +60,7 @@ class ShutdownHost(Protocol):
     readiness: Readiness
     waits: Waits
     grouping: GroupReplica
-    all_stop: bool
+    is_cluster_stopping: bool
     writes_last_snapshot: bool
     stopped: Future
 
@@ -122,7 +122,7 @@ class ShutdownSequence:
         now, index = service.loop.time(), self._applier.index
         if index != self._seen[0]:
             self._seen = index, now
-        if service.all_stop and now - self._seen[1] < QUIET_SECONDS:
+        if service.is_cluster_stopping and now - self._seen[1] < QUIET_SECONDS:
             return False
 
         is_idle = self._link.requests.idle and service.grouping.is_idle
@@ -137,7 +137,7 @@ class ShutdownSequence:
         is_awaited = True
         while is_awaited:
             self._shard.refuse_unsent(refused)
-            self._shard.settle()
+            self._shard.flush_replies()
             is_awaited = (
                 self._proposer.is_awaited
                 or not self._shard.read_queue.idle
@@ -160,7 +160,8 @@ class ShutdownSequence:
         # The loop takes the next step: a future would only log its errors.
         left.add_serving_callback(lambda _: service.loop.call_soon(self._left))
         consensus.request(
-            self._link.requests.add(left), ConsensusRequest("leave", (not service.all_stop,))
+            self._link.requests.add(left),
+            ConsensusRequest("leave", (not service.is_cluster_stopping,)),
         )
         service.loop.call_later(LEAVE_SECONDS_MAX, left.set, None)
 

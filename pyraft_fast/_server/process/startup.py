@@ -63,7 +63,7 @@ def config_warnings(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
     return [
         *_address_warnings(settings),
-        *_doubts_about_failovers(settings),
+        *_failover_warnings(settings),
         *_limit_warnings(settings),
         *_empty_start_warnings(settings),
     ]
@@ -131,7 +131,7 @@ def _refuse_swapped(settings: Settings, idle: list[str]) -> None:
             )
 
 
-def _doubts_about_failovers(settings: Settings) -> list[str]:
+def _failover_warnings(settings: Settings) -> list[str]:
     """Warn if commands would time out before an election can replace a dead leader.
 
     We do not extend their wait ourselves. Redis clients resend a write that outlasts their own

@@ -10,7 +10,7 @@ The process that locks the folder is the *owner*, and runs the node. The others 
 They reach it through two Unix sockets in that folder:
 
     client ── control socket ──► the owner's relay loop     status and changes (`channel`)
-           ── calls socket ────► the owner's serving loop   commands (`_calling.worker_lines`)
+           ── calls socket ────► the owner's serving loop   commands (`_calling.node_connections`)
 
 When the owner ends, the clients race for the lock, and the winner starts the node from its files.
 That is a *takeover*. When a client has newer code, the owner stops its node and leaves the lock to

@@ -1,6 +1,6 @@
 """Stands in for the engine in a client, so that the program can use its node as if it ran there.
 
-Commands go straight to the owner's serving loop (`_calling.worker_lines`). This module only
+Commands go straight to the owner's serving loop (`_calling.node_connections`). This module only
 lets them through once that node is ready, and stops them when the owner is gone.
 
 The reads behind `node.until` and `node.changes` run here, as tasks of the relay loop. They use the
@@ -20,10 +20,10 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._base.limits import CALLS_MAX
+from pyraft_fast._calling.node_connections import NodeConnections
 from pyraft_fast._calling.operation import TAKEOVER_PAUSE_SECONDS, TAKEOVER_SECONDS_MAX
 from pyraft_fast._calling.program import ProgramSender, too_many_calls
-from pyraft_fast._calling.sessions import farewells
-from pyraft_fast._calling.worker_lines import WorkerLines
+from pyraft_fast._calling.sessions import end_session_commands
 from pyraft_fast._commands.blocking import PendingRead, Wait
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
@@ -60,7 +60,7 @@ class RemoteNode:
         self._is_admitted = False  # the owner has accepted this worker's release
         self._was_refused = False  # an owner has told us to wait for the next one
         self.mirror = Mirror(machines, store)
-        self.lines = WorkerLines(connect)
+        self.connections = NodeConnections(connect)
         self._store = store
         self._sender = sender
         self._loop = asyncio.get_running_loop()
@@ -124,7 +124,7 @@ class RemoteNode:
             answer.set(too_many_calls())
             return
         self._tasks[answer] = None
-        answer.giver = self._ident
+        answer.resolver_thread_id = self._ident
         if self._is_closed or not soon(self._loop, self._launch, answer, work):
             self._tasks.pop(answer, None)
             answer.set(TryAgain(NOT_RUNNING))
@@ -187,7 +187,7 @@ class RemoteNode:
                 timer.cancel()
 
     def _no_node(self) -> TryAgain:
-        return TryAgain(NOT_RUNNING) if self._is_closed else self.lines.no_node()
+        return TryAgain(NOT_RUNNING) if self._is_closed else self.connections.no_node()
 
     # Links
 
@@ -201,8 +201,8 @@ class RemoteNode:
         self._link = None
         if link is None:
             self.status = {}
-            self.lines.why_not_ready = "its process has ended"
-            self.lines.close()
+            self.connections.why_not_ready = "its process has ended"
+            self.connections.close()
         else:
             self._link_task = self._loop.create_task(self._activate(link, on_ready))
 
@@ -224,7 +224,7 @@ class RemoteNode:
     async def _activate(self, link: Link, on_ready: Callable[[], None] | None) -> None:
         """Wait until a link's node is ready, start to use it, and then keep the mirror in sync."""
         while isinstance(error := await value_of(link.catch_up()), BaseException):
-            self.lines.why_not_ready = str(error).partition(";")[0]
+            self.connections.why_not_ready = str(error).partition(";")[0]
             await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)
 
         # An owner that is leaving may have older code, on which this worker's calls must not run.
@@ -235,7 +235,7 @@ class RemoteNode:
         if on_ready is not None:
             on_ready()
             return
-        self.lines.why_not_ready = None
+        self.connections.why_not_ready = None
 
         # A new owner sends nothing to the mirror until we ask. Readers of `node.changes` only wait
         # for changes, so we ask for them.
@@ -250,10 +250,10 @@ class RemoteNode:
         for answer in list(self._tasks):
             answer.set(TryAgain(NOT_RUNNING))
 
-        if self.lines.why_not_ready is None:
+        if self.connections.why_not_ready is None:
             with contextlib.suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(self._drain(), DRAIN_SECONDS_MAX)
-            for words in farewells(self._sender.sessions.close()):
+            for words in end_session_commands(self._sender.sessions.close()):
                 self.submit(words, 0, False)
             with contextlib.suppress(asyncio.TimeoutError):  # sessions also expire on their own
                 await asyncio.wait_for(self._drain(), DRAIN_SECONDS_MAX)
@@ -262,5 +262,5 @@ class RemoteNode:
     async def _drain(self) -> None:
         """Wait until the only open calls are blocking commands."""
         while not all(call.operation.kind.waits for call in list(self._sender.calls)):
-            self.lines.read_all()  # their own loops may be waiting for this shutdown
+            self.connections.read_all()  # their own loops may be waiting for this shutdown
             await asyncio.sleep(POLL_SECONDS)

@@ -501,7 +501,7 @@ class SharedNode:
             try:
                 connection = self._lock_or_connect()
             except (StartError, TimeoutError) as error:
-                remote.lines.why_not_ready = str(error).partition(";")[0]
+                remote.connections.why_not_ready = str(error).partition(";")[0]
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
 
@@ -518,7 +518,7 @@ class SharedNode:
 
         def on_status(status: dict[str, Any]) -> None:
             remote.report(status)
-            answer = self._release.answer(status, remote.lines.has_missed_node)
+            answer = self._release.answer(status, remote.connections.has_missed_node)
             if answer and self._link is not None:
                 self._link.send(frame(answer))
 
@@ -680,7 +680,7 @@ class SharedNode:
         if self._listener is not None:
             fds.append(self._listener.fileno())
         if self._remote is not None:
-            fds += self._remote.lines.descriptors()
+            fds += self._remote.connections.descriptors()
         return [fd for fd in fds if fd >= 0]
 
     def _join_as_child(self) -> RemoteEngine | None:

@@ -110,7 +110,7 @@ class Housekeeping:
         parts.read_queue.sweep(now, grace_seconds)
         requests.sweep(polled_at - grace_seconds)
         parts.reader.sweep(now)
-        parts.turn.settle()
+        parts.turn.flush_replies()
 
         held = parts.monitor.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):

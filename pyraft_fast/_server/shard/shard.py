@@ -266,7 +266,7 @@ class Shard:
 
         # These drive all the others.
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
-        self.settle = self.turn.settle
+        self.flush_replies = self.turn.flush_replies
         self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, sweep_soon)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
 
@@ -448,7 +448,7 @@ class Shard:
         self.events.role_changed(before, now, now is reported)
         if before.serving and not now.serving:
             self._host.store.changes.tracking.forget()  # we no longer see other nodes' writes
-        self.turn.settle_soon()
+        self.turn.flush_soon()
 
     def _resend(self) -> None:
         """Repeat everything that consensus may have lost in a change of leader or link."""
@@ -484,7 +484,7 @@ class Shard:
             self._owner.ended()
             return
         self._role(RoleStatus("joining", self.role.term, "", "", False))
-        self.settle()
+        self.flush_replies()
         if self.state.has_failed:
             return
 

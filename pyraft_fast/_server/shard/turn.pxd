@@ -13,7 +13,7 @@ cdef long long HORIZON_UNIT, SOLE_VOTER
 
 cdef class Turn:
     cdef list _senders_to_flush
-    cdef readonly object drain_soon, settle_soon
+    cdef readonly object drain_soon, flush_soon
     cdef ShardState _state
     cdef public bint is_role_pending, has_waiters
     cdef Applier _applier
@@ -39,4 +39,4 @@ cdef class Turn:
     cdef bint _drain_some(self, consensus, double until) except -1
     cdef _apply(self, record)
     @cython.locals(has_waiters=bint)
-    cpdef settle(self)
+    cpdef flush_replies(self)

@@ -77,7 +77,7 @@ class Turn:
     ) -> None:
         self._monotonic = system.monotonic
         self.drain_soon = DeferredCall(loop, self.drain)
-        self.settle_soon = DeferredCall(loop, self.settle)
+        self.flush_soon = DeferredCall(loop, self.flush_replies)
         self.is_role_pending = False  # the shard shows it once an entry of its term is applied
         self.has_waiters = False  # consensus knows that clients wait for what others write
         self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
@@ -177,7 +177,7 @@ class Turn:
 
         if self.is_role_pending:
             self._roles.show()
-        self.settle()
+        self.flush_replies()
 
         # Start the work that the new entries have made due.
         if self._machine_writes.is_busy:
@@ -232,7 +232,7 @@ class Turn:
         """Apply and answer everything left in the ring."""
         if self._state.consensus is not None and self._state.is_whole():
             self.drain_rest(self._state.consensus)
-            self.settle()
+            self.flush_replies()
 
     def drain_rest(self, consensus: Consensus) -> None:
         """Apply all records left in the ring. Any that we cannot run stay in the log."""
@@ -307,7 +307,7 @@ class Turn:
         elif not (error and head.kind in LOGGED):
             self._applier.record(record)
 
-    def settle(self) -> None:
+    def flush_replies(self) -> None:
         """Send the answers, and let connections resume their held commands."""
         flush_all(self._senders_to_flush)
 

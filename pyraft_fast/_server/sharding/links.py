@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._base.refusals import NotListed, TooManyClients, UnknownCommand
-from pyraft_fast._calling.async_line import AsyncLine
+from pyraft_fast._calling.async_connection import AsyncConnection
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.words import raw
 from pyraft_fast._config.address import parse_address
@@ -51,7 +51,7 @@ def _failure_class(error: RaftException) -> type[RaftException]:
     return Unlisted if isinstance(error, NotListed) else ClusterDown
 
 
-async def _ask(line: AsyncLine, *words: object) -> bytes:
+async def _ask(line: AsyncConnection, *words: object) -> bytes:
     reply = await line.ask(encode_command(["RAFT.LINK", *words]))[0]
     if not isinstance(reply, ReplyError):
         return raw(str(reply))
@@ -67,7 +67,7 @@ class Links:
     def __init__(self, replica: Replica, trust: Trust) -> None:
         self._replica = replica
         self._trust = trust
-        self._idle: dict[tuple[str, float], list[AsyncLine]] = {}
+        self._idle: dict[tuple[str, float], list[AsyncConnection]] = {}
         self._failed: dict[int, dict[str, float]] = {}  # by group: when each address last failed
         self._began, self._is_recovered = replica.loop.time(), False
 
@@ -184,11 +184,13 @@ class Links:
             else:
                 line.close()
 
-    async def _connect(self, address: str, seconds: float) -> AsyncLine:
+    async def _connect(self, address: str, seconds: float) -> AsyncConnection:
         if self._replica.is_stopped:
             raise ClusterDown("this node is stopping")
         limit = min(seconds, CONNECT_SECONDS)
-        line = await AsyncLine.open(parse_address(address), seconds, limit, self._trust.context)
+        line = await AsyncConnection.open(
+            parse_address(address), seconds, limit, self._trust.context
+        )
         try:
             await self._trust.introduce(partial(_ask, line))
         except BaseException:

@@ -10,7 +10,7 @@ import pytest
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._raft.work import UNKNOWN_SETTINGS
-from pyraft_fast._server.process.startup import _doubts_about_failovers
+from pyraft_fast._server.process.startup import _failover_warnings
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
@@ -199,9 +199,9 @@ def errors_in_a_distant_failover(seed: int, **flags: object) -> list[str]:
 def test_commands_outlast_a_slow_election_once_the_warning_is_followed(seed: int) -> None:
     flags = {"election_ms": (1500, 3000)}
     assert errors_in_a_distant_failover(seed, **flags)
-    (warning,) = _doubts_about_failovers(Settings("1", "127.0.0.1:5010", **flags))
+    (warning,) = _failover_warnings(Settings("1", "127.0.0.1:5010", **flags))
     flags["failover_wait_seconds"] = int(re.search(r"--failover-wait (\d+)", warning)[1])
-    assert not _doubts_about_failovers(Settings("1", "127.0.0.1:5010", **flags))
+    assert not _failover_warnings(Settings("1", "127.0.0.1:5010", **flags))
     assert not errors_in_a_distant_failover(seed, **flags)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._calling.operation import CommandKind, Operation
-from pyraft_fast._calling.sessions import ClusterClock, Sessions, farewells
+from pyraft_fast._calling.sessions import ClusterClock, Sessions, end_session_commands
 from pyraft_fast._commands.data.once import SESSIONS, Once
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.store import Store
@@ -42,7 +42,7 @@ class Conversation:
         self._once.run(SimpleNamespace(store=self.store), words)
 
     def close(self) -> None:
-        for _, until_ms, *names in farewells(self._sessions.close()):
+        for _, until_ms, *names in end_session_commands(self._sessions.close()):
             self._once.end(until_ms, names)
 
     def deadline_ms(self, words: list[Any]) -> int:

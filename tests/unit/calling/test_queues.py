@@ -35,7 +35,7 @@ class Stock(Machine):
 
 @pytest.fixture
 def node(tmp_path, monkeypatch):
-    monkeypatch.setattr(pending, "UNDER_WAY_MAX", PLACES)
+    monkeypatch.setattr(pending, "IN_FLIGHT_MAX", PLACES)
     MAY_GO_ON.clear()
     node = Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, machines=[Stock])
     node.is_shared = True

@@ -209,7 +209,7 @@ def test_a_wrong_measurement_of_the_clock_is_repeated(cluster: Cluster) -> None:
 
 
 def test_writes_share_a_bounded_number_of_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pending, "UNDER_WAY_MAX", 3)
+    monkeypatch.setattr(pending, "IN_FLIGHT_MAX", 3)
     with Cluster(Counter) as cluster:
         with cluster.cut(2, 3):
             calls = [cluster.node.retrying()[Counter].up() for _ in range(10)]
@@ -220,7 +220,7 @@ def test_writes_share_a_bounded_number_of_sessions(monkeypatch: pytest.MonkeyPat
 
 
 def test_time_in_a_moving_queue_does_not_count(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pending, "UNDER_WAY_MAX", 1)
+    monkeypatch.setattr(pending, "IN_FLIGHT_MAX", 1)
     with Cluster(Counter) as cluster:
         began = cluster.node._sender.clock.time()
         calls = [cluster.node.retrying(0.02)[Counter].up() for _ in range(100)]
@@ -229,7 +229,7 @@ def test_time_in_a_moving_queue_does_not_count(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_whole_queue_times_out_at_once_in_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pending, "UNDER_WAY_MAX", 1)
+    monkeypatch.setattr(pending, "IN_FLIGHT_MAX", 1)
     with Cluster(Counter) as cluster, cluster.cut(2, 3):
         calls = [cluster.node.retrying(5)[Counter].up() for _ in range(10)]
         cluster.pass_time(5.5)

@@ -94,7 +94,7 @@ def test_a_write_keeps_its_number_and_its_time() -> None:
 def test_a_blocked_call_gets_a_new_deadline_and_keeps_its_number() -> None:
     operation = ClusterOperation(greeted(), ("BLPOP", "q", 0), WAITS, 100.0, 20.0)
     first = words(operation.frame(100.0))
-    operation.goes_on(500.0)
+    operation.restart_timeout(500.0)
     operation.pause_after(OSError(), 501.0, is_lost=True)
     again = words(operation.frame(501.0))
     assert (again[1], again[2]) == (first[1], first[2]) and int(again[3]) - int(first[3]) > 390_000
@@ -198,10 +198,10 @@ def test_a_farewell_names_all_sessions() -> None:
     names = {words(operation.frame(100.0))[1] for operation in operations}
     for operation in operations:
         operation.end()
-    ends = [words(frame) for _, frame in cluster.farewells()]
+    ends = [words(frame) for _, frame in cluster.end_session_commands()]
     assert [end[0] for end in ends] == ["RAFT.END"] * 2
     assert {name for end in ends for name in end[2:]} == names and len(names) == 1001
-    assert cluster.farewells() == []
+    assert cluster.end_session_commands() == []
 
 
 def test_a_write_that_is_too_late_only_by_a_wrong_clock_gets_a_new_deadline() -> None:

@@ -279,7 +279,7 @@ class Server(Shard):
             loop, self.applier, self.state, OS, self._load_began, self._load_ended
         )
         self.turn = turn.Turn(loop, OS, quiet.store, self)
-        self.settle = self.turn.settle
+        self.flush_replies = self.turn.flush_replies
         self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress
         self.contexts = 0
         self._start_consensus()

@@ -18,7 +18,7 @@ from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.state.timer_holds import clock_correction
-from pyraft_fast._server.process.restore import Backup, finish_adjusting, put_beside
+from pyraft_fast._server.process.restore import Backup, finish_adjusting, install_backup
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.names import NodeFile
@@ -72,7 +72,7 @@ def back_up(node: Any, folder: Path) -> None:
 
 @contextmanager
 def restored(folder: Path, has_classes: bool = True) -> Iterator[Any]:
-    put_beside(Backup(str(folder / "backup")), str(folder), "new")
+    install_backup(Backup(str(folder / "backup")), str(folder), "new")
     with started(folder, *MACHINES) as node:
         kinds_of = node.machines.versions.kinds_of if has_classes else lambda *_: None
         finish_adjusting(str(folder), "new", kinds_of)
@@ -192,7 +192,7 @@ def test_only_timers_keep_the_correction_of_their_clock(tmp_path: Path, has_kind
     agreement = Agreement(5, {}, 7_200_000).encode()
     meta = snapshot.Meta(1, 1, 1, 10**12, b"", {}, 0, agreement=agreement)
     snapshot.write_snapshot(str(tmp_path / "backup"), meta, iter(run.store.dump_items()))
-    put_beside(Backup(str(tmp_path / "backup")), str(tmp_path), "new")
+    install_backup(Backup(str(tmp_path / "backup")), str(tmp_path), "new")
 
     note = Path(NodeFile.UNADJUSTED.path(str(tmp_path), "new"))
     assert note.exists() != has_kinds

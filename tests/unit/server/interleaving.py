@@ -157,7 +157,7 @@ class Scene:
 
         def submit() -> None:
             self.service.call(Call(list(op.words), 0, future))
-            self.service.shard.settle()
+            self.service.shard.flush_replies()
 
         self.loop.call_soon(submit)
 

@@ -5,7 +5,7 @@ from unittest import mock
 import pytest
 
 from pyraft_fast._commands.state.codes import freeze
-from pyraft_fast._server.process.restore import Backup, put_beside
+from pyraft_fast._server.process.restore import Backup, install_backup
 from pyraft_fast._storage import dump, snapshot
 from pyraft_fast._tools.data import files
 
@@ -19,7 +19,7 @@ def test_a_backup_is_one_whatever_character_its_length_begins_with(tmp_path, fir
         if path.read_bytes()[0] == first:
             break
     assert path.read_bytes()[0] == first
-    assert put_beside(Backup(str(path)), str(tmp_path), "1")
+    assert install_backup(Backup(str(path)), str(tmp_path), "1")
     assert next(dump.lines(str(path))).startswith("snapshot")
     target = mock.MagicMock()
     files.copy_file(str(path), target, lambda *_: None, print)

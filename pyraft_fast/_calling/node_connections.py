@@ -56,7 +56,7 @@ POLL_SECONDS: Final = 0.05
 SWEEP_SECONDS: Final = 0.2
 
 
-class WorkerLine:
+class NodeConnection:
     """One connection, whose socket does not block. Safe for any thread, and for signal handlers.
 
     If it has a `loop`, that reads it. Otherwise it serves one call at a time, and returns to `pool`
@@ -68,7 +68,7 @@ class WorkerLine:
         self,
         connection: socket.socket,
         loop: asyncio.AbstractEventLoop | None,
-        pool: list[WorkerLine] | None = None,
+        pool: list[NodeConnection] | None = None,
     ) -> None:
         self.loop = loop
         self.fd = connection.fileno()
@@ -114,7 +114,7 @@ class WorkerLine:
             return
 
         may_wait = may_gather and bool(self.calls)
-        call.carrier = self
+        call.transport = self
         self.calls[call.number] = call
         self._messages.append(packed)
         if call.is_paused or call.is_abandoned:
@@ -226,7 +226,7 @@ class WorkerLine:
         until = inf if timeout is None else time.monotonic() + timeout
         poller = select.poll()  # gevent's, if it has patched this module
         try:
-            while call.carrier is self and not call.done():
+            while call.transport is self and not call.done():
                 self.flush()
                 poller.register(self.fd, select.POLLIN | (select.POLLOUT if self._unsent else 0))
                 left = until - time.monotonic()
@@ -268,7 +268,7 @@ def _answer(call: PendingCall, kind: int, data: Any) -> None:
     call.finish(value)
 
 
-class WorkerLines:
+class NodeConnections:
     """All connections of a worker. Create it in the relay loop; then any thread may use it."""
 
     def __init__(self, connect: Callable[[], socket.socket]) -> None:
@@ -279,9 +279,9 @@ class WorkerLines:
         self._thread = threading.get_ident()
         # A connection is kept alive by its loop, its calls or the pool. If we held it too, a loop
         # that the program drops without closing it could never be freed. The keys are `id()`s.
-        self._connections: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
-        self._by_loop: WeakValueDictionary[int, WorkerLine] = WeakValueDictionary()
-        self._pool: list[WorkerLine] = []
+        self._connections: WeakValueDictionary[int, NodeConnection] = WeakValueDictionary()
+        self._by_loop: WeakValueDictionary[int, NodeConnection] = WeakValueDictionary()
+        self._pool: list[NodeConnection] = []
         self._loop.call_later(SWEEP_SECONDS, self._sweep)
 
     def send(self, call: PendingCall, message: list[Any], blocks: bool) -> None:
@@ -291,7 +291,7 @@ class WorkerLines:
             if blocks and not call.operation.kind.waits and self._has_room():
                 self._pooled().send(call, message, False)
             elif loop is None or blocks or loop is self._loop:
-                call.giver = self._thread
+                call.resolver_thread_id = self._thread
                 self._connection_of(self._loop).send(call, message, False)
             else:
                 self._connection_of(loop).send(call, message, True)
@@ -306,26 +306,26 @@ class WorkerLines:
     def _has_room(self) -> bool:
         return bool(self._pool) or len(self._connections) < POOLED_MAX
 
-    def _pooled(self) -> WorkerLine:
+    def _pooled(self) -> NodeConnection:
         """Take an open connection from the pool, or make a new one. Raises OSError."""
         with contextlib.suppress(IndexError):
             while True:
                 connection = self._pool.pop()
                 if connection.is_open:
                     return connection
-        connection = WorkerLine(self._connect(), None, self._pool)
+        connection = NodeConnection(self._connect(), None, self._pool)
         self._connections[id(connection)] = connection
         return connection
 
-    def _connection_of(self, loop: asyncio.AbstractEventLoop) -> WorkerLine:
+    def _connection_of(self, loop: asyncio.AbstractEventLoop) -> NodeConnection:
         connection = self._by_loop.get(id(loop))
         if connection is None or not connection.is_open:
-            connection = self._by_loop[id(loop)] = WorkerLine(self._connect(), loop)
+            connection = self._by_loop[id(loop)] = NodeConnection(self._connect(), loop)
             connection.is_shared = loop is self._loop
             self._connections[id(connection)] = connection
         return connection
 
-    def _all(self) -> list[WorkerLine]:
+    def _all(self) -> list[NodeConnection]:
         """List the connections, in a way that is safe while other threads add some."""
         connections = [reference() for reference in self._connections.valuerefs()]
         return [connection for connection in connections if connection is not None]

@@ -40,7 +40,7 @@ async def within(seconds: float, work: Awaitable[T], otherwise: str) -> T:
         raise TimeoutError(f"{otherwise} within {seconds:.3g} s") from None
 
 
-class AsyncLine(asyncio.BufferedProtocol):
+class AsyncConnection(asyncio.BufferedProtocol):
     """One connection. When it closes, all pending replies fail with an OSError."""
 
     def __init__(self, member: Address, silence: float) -> None:
@@ -66,7 +66,7 @@ class AsyncLine(asyncio.BufferedProtocol):
         silence: float,
         seconds: float,
         context: ssl.SSLContext | None = None,
-    ) -> AsyncLine:
+    ) -> AsyncConnection:
         """Connect within `seconds`, over TLS if there is a `context`. Raises OSError."""
         loop = asyncio.get_running_loop()
         connecting = loop.create_connection(lambda: cls(member, silence), *member, ssl=context)

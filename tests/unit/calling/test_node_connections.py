@@ -12,7 +12,7 @@ import pytest
 
 from pyraft_fast import Machine, Node, read, write
 from pyraft_fast._base.limits import MIB
-from pyraft_fast._calling import worker_lines
+from pyraft_fast._calling import node_connections
 from pyraft_fast._server.process import node_status
 from tests.e2e.cluster import WAIT_SECONDS
 from tests.unit.client.ways import second_worker
@@ -52,7 +52,7 @@ def connections(owner):
 
 
 def test_the_callers_own_thread_reads_the_answer(worker, monkeypatch):
-    readers, receive = set(), worker_lines.WorkerLine.receive
+    readers, receive = set(), node_connections.NodeConnection.receive
 
     def noting(line):
         readers.add(threading.get_ident())
@@ -61,13 +61,13 @@ def test_the_callers_own_thread_reads_the_answer(worker, monkeypatch):
     async def call():
         return await worker[Counter].echo(b"a")
 
-    monkeypatch.setattr(worker_lines.WorkerLine, "receive", noting)
+    monkeypatch.setattr(node_connections.NodeConnection, "receive", noting)
     assert asyncio.run(call()) == worker.sync[Counter].echo(b"a") == b"a"
     assert threading.get_ident() in readers
 
 
 def test_the_calls_of_one_turn_leave_in_groups(worker, monkeypatch):
-    sizes, frame_of = [], worker_lines.frame_of
+    sizes, frame_of = [], node_connections.frame_of
 
     def noting(messages):
         sizes.append(len(messages))
@@ -76,9 +76,9 @@ def test_the_calls_of_one_turn_leave_in_groups(worker, monkeypatch):
     async def call():
         await asyncio.gather(*[worker[Counter].echo(b"a") for _ in range(40)])
 
-    monkeypatch.setattr(worker_lines, "frame_of", noting)
+    monkeypatch.setattr(node_connections, "frame_of", noting)
     asyncio.run(call())
-    assert sum(sizes) == 40 and max(sizes) == worker_lines.GATHERED_MAX
+    assert sum(sizes) == 40 and max(sizes) == node_connections.GATHERED_MAX
 
 
 def test_a_coroutine_may_block_on_its_own_call(worker):
@@ -141,7 +141,7 @@ def test_calls_outlive_their_loop_and_its_connection_is_closed(owner, worker):
     async def forget():
         return [worker[Counter].up() for _ in range(3)]
 
-    eventually(lambda: len(worker.engine.elsewhere().lines._by_loop) <= 1)
+    eventually(lambda: len(worker.engine.elsewhere().connections._by_loop) <= 1)
     before = connections(owner)
     answers = asyncio.run(forget())
     eventually(lambda: all(answer.done() for answer in answers))
@@ -160,7 +160,7 @@ def test_large_calls_cross_a_full_socket(worker):
 
 
 def test_threads_beyond_the_pool_share_a_line(owner, worker, monkeypatch):
-    monkeypatch.setattr(worker_lines, "POOLED_MAX", 0)
+    monkeypatch.setattr(node_connections, "POOLED_MAX", 0)
     before = connections(owner)
     with ThreadPoolExecutor(16) as pool:
         counts = list(pool.map(lambda _: worker.sync[Counter].up(), range(200)))
@@ -169,7 +169,7 @@ def test_threads_beyond_the_pool_share_a_line(owner, worker, monkeypatch):
 
 
 def test_a_write_is_sent_again_if_its_line_breaks_and_happens_once(worker, monkeypatch):
-    read_line = worker_lines.WorkerLine._read
+    read_line = node_connections.NodeConnection._read
 
     def losing(line):
         if not read_line(line):
@@ -178,7 +178,7 @@ def test_a_write_is_sent_again_if_its_line_breaks_and_happens_once(worker, monke
         return None
 
     before = worker.sync[Counter].up()
-    monkeypatch.setattr(worker_lines.WorkerLine, "_read", losing)
+    monkeypatch.setattr(node_connections.NodeConnection, "_read", losing)
     assert worker[Counter].up().get(WAIT_SECONDS) == before + 1
-    assert worker_lines.WorkerLine._read is read_line
+    assert node_connections.NodeConnection._read is read_line
     assert worker.sync[Counter].up() == before + 2
