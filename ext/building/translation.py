@@ -102,6 +102,10 @@ def _with_cython(extensions: list[Extension], directives: dict[str, Any]) -> lis
         nthreads=options.JOBS,
         quiet=True,
     )
+
+    # Cython copies some headers next to its C files. A stale copy would hide a later edit.
+    for header in Path("build/cython").rglob("*.h"):
+        header.unlink()
     for extension in extensions:
         # Set only now, or Cython would list them in the C file, and a new one would miss the cache.
         extension.depends = options.HEADERS
