@@ -78,7 +78,8 @@ When something fails
   earlier terms. If the old entry was committed, the copy is dropped by rule 2. Otherwise the batch
   runs again from its first call. Old results that reach the log in the new term fail rule 1.
 - A caller times out, after 2.5 s without progress. It gets UNCERTAIN, because an entry may still
-  be committed. From then on, its node resends the batch empty (`routing.batch_to_execute`).
+  be committed. From then on, its node resends a batch with calls as an empty one
+  (`routing.batch_to_execute`).
 - The caller's node loses its consensus process. Its callers get UNCERTAIN, and a new session
   begins. The old batches are not resent, but those that have left may still take effect.
 - A node restarts. It stores the results in its log again, and runs no method.

@@ -9,7 +9,7 @@ Like the Raft core, this has no loop, clock or I/O, and runs none of the program
 These always hold:
 
 - Each entry in flight was executed on the state that the one before it leaves. So if one is
-  skipped, all of them start over.
+  skipped while its batch has yet to take effect, all of them start over.
 - No batch starts behind a *barrier*, an entry that has to be applied first. That is one whose
   effect we cannot foresee (a migration's step, a call under WATCH, a handoff), or one that could
   not be proposed at once (it took several time slices, is delayed, or goes in parts).
@@ -43,7 +43,7 @@ from pyraft_fast.errors import RaftException
 IN_FLIGHT_BYTES_MAX: Final = 8 * MIB  # no batch starts while more changes than this are in flight
 OPEN_CALLS_MAX: Final = 64  # an entry with so many calls takes no further batch
 OPEN_BYTES_MAX: Final = 256 * KIB  # nor does one whose calls and results are so long
-EXPIRIES_MAX: Final = 50  # a batch whose results have expired this often is dropped
+EXPIRIES_MAX: Final = 50  # after so many expired results, a batch waits until it is sent again
 
 
 class MachineWritePipeline:

@@ -8,6 +8,8 @@ a migration does. While such a batch is pending, the node's other batches take t
     7 is applied
     batch 9   SET b 2        goes straight to the log
 
+Batch 9 can still overtake 8. It is then skipped, and its node sends it again.
+
 A batch carries a *schema checksum* of the types that its node expects for its calls. The leader
 adds up its own checksum for the same calls. If the two differ, the nodes run different programs,
 and `handoff` decides who executes the batch.
