@@ -88,6 +88,8 @@ if [ "$purpose" = test ]; then
         has chromium || need chromium chromium
         [ -e /usr/share/java/zookeeper.jar ] || need ZooKeeper libzookeeper-java
         [ -e /usr/share/java/curator-recipes.jar ] || need "Apache Curator" libcurator-recipes-java
+        has haproxy || need HAProxy haproxy
+        has rclone || need rclone rclone
         has musl-gcc || need musl musl-tools
         has javac || need "a JDK" default-jdk-headless
     fi
@@ -135,6 +137,12 @@ if [ -n "$conda" ]; then
     echo "installing Redis 7.4 from conda-forge"
     "$conda" create --yes --quiet --prefix "$(cd "$venv" && pwd)/redis-7.4" \
         --override-channels --channel conda-forge redis-server=7.4 >/dev/null
+fi
+if [ "$purpose" = test ] && [ -n "${PYRAFT_FAST_TEST_LONG:-}" ] && [ ! -x "$venv/kubernetes/bin/helm" ] &&
+    conda=$(command -v micromamba || command -v mamba || command -v conda); then
+    echo "installing Helm and an API server from conda-forge"
+    "$conda" create --yes --quiet --prefix "$(cd "$venv" && pwd)/kubernetes" \
+        --override-channels --channel conda-forge kubernetes-helm=4.2 kubernetes-server=1.34 etcd >/dev/null
 fi
 if [ "$purpose" = test ]; then
     if [ -n "${PYRAFT_FAST_TEST_LONG:-}" ]; then

@@ -27,7 +27,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: >-
-          sudo apt-get update && sudo apt-get install -y clang default-jdk-headless libcurator-recipes-java
+          sudo apt-get update && sudo apt-get install -y clang haproxy rclone default-jdk-headless libcurator-recipes-java
           libzookeeper-java musl-tools redis-server redis-tools
       - run: make test-long PYTHON=python VARIANTS="${{ matrix.variants }}"
 
