@@ -28,21 +28,54 @@ Terms
   perhaps in the middle of a log entry. After `wake`, `proceed` is called at the end of the turn.
 - A *group* is one of several Raft clusters that share the keys by hash slot. `gate.router` is None
   without groups. A `ReadGroup` is unrelated: it is the reads that share a round.
+- A `Caller` holds the gate's view of a sender. It is *restricted* if its user's ACL rules forbid
+  anything, and *queueing* between MULTI and EXEC.
+- A connection is *held* while the gate or a full proposer makes its next command wait. It is
+  *blocked* while later commands wait for the running one, and also *parked* if that one may wait
+  indefinitely, like BLPOP. To *cut* it is to disconnect it for too much unread output.
+- For a blocking command, `command.whole` is the read or write that makes each attempt. Any other
+  command is its own `whole`.
+- `proto` is a client's RESP version. A `RawReply` is already encoded in RESP, and NO_REPLY is an
+  empty one, for a handler that answers in another way. On a *packed* connection, our own client
+  sends calls to machines in msgpack, and a `PackedAnswer` is such a call's encoded answer.
+- A *worker* here is one of a web server's processes that share this node.
+- NOWHERE is the target after a refused SELECT. Data commands fail there.
+
+Connection commands
+-------------------
+Their handlers get the connection in place of the node. `@COMMANDS.connection` takes the syntax, the
+release that introduced the command (Redis', for its commands), a summary, and flags such as these:
+
+    at_once          it need not wait for the connection's earlier commands
+    in_multi         after MULTI it runs instead of being queued
+    inline           it answers at once, so a transaction may queue it
+    before_auth      it needs no login
+    harmless         it may run before the node knows the current users
+    leaderless       likewise, but only if the node cannot catch up
+    before_joining   it may run before the node's group has joined its cluster
+    needs_data       it is held or refused like a read while the data cannot be used
+    gives_way        a program's handler of the same name replaces it
+    acl, fast        its ACL categories
+    access           the permission that it needs for its keys; with "", any will do
+    has_any_key      it uses keys that its arguments do not name
+    channels         the words that are channels
+    has_slot         its keys decide which group runs it
 
 Rules
 -----
 1. A connection's commands take effect, and are answered, in the order in which they arrived.
 2. A write that may have happened is never reported as failed. Its sender gets UNCERTAIN, or loses
-its connection.
+   its connection.
 3. A sender that is too fast is paused. A client that holds too much memory is disconnected.
 4. All of this runs in the serving thread ("loop thread"), and must not block it. The main
-exceptions are `direct` and `CallQueue.send_direct`, which run in the program's threads.
+   exceptions are `direct` and `CallQueue.send_direct`, which run in the program's threads.
 
 The modules
 -----------
     connecting      ports, acceptor, tls
     one client      dispatcher (input), connection (output), client_state, connection_commands
     Python callers  calls, direct, workers
+    other groups    group_links
     shared by all   front, interfaces
     limits          window, reply_budget, buffer_limits, client_memory
     users           permissions, startup_access

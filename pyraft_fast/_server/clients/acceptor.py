@@ -60,6 +60,7 @@ class ClientPort:
     def _accept(self) -> None:
         """Accept a bounded number of clients, so that existing ones are still served."""
         files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        # Keep FILES_FREE descriptors for the node's own files, but at most half of a low limit.
         reserve_from = max(files_max - FILES_FREE, files_max // 2)
 
         for _ in range(ACCEPTED_MAX):

@@ -36,13 +36,15 @@ class BufferLimits:
     def choose(self, settings: Settings) -> None:
         """Apply the configured limits. Existing clients keep the parsers that they have."""
         self.output = output_limits_of(settings.output_limits)
-        if settings.group_number is None:  # groups move large keys through the clients' port
+        # Groups move whole keys to each other through the clients' port. A lower input limit could
+        # stop such a move, so a node of a group ignores these settings.
+        if settings.group_number is None:
             self.input_bytes_max = settings.input_bytes_max
             self._bulk_bytes_max = min(settings.bulk_bytes_max, BULK_BYTES_MAX)
             self._command_bytes_max = min(settings.input_bytes_max, COMMAND_BYTES_MAX)
 
     def new_parser(self, value_filter: ValueFilter) -> Parser:
-        """The parser for a new client."""
+        """The parser for a new client. `value_filter` says which words it may leave raw."""
         return Parser(
             bulk_bytes_max=self._bulk_bytes_max,
             command_bytes_max=self._command_bytes_max,
@@ -62,9 +64,9 @@ class BufferLimits:
         This also starts or resets the client's timer for the soft limit.
         """
         size, now = client.unsent_bytes(), self._loop.time()
-        if size > bounds.output_bytes_max:
+        if size > bounds.output_bytes_max:  # the node's own ceiling, whatever the settings
             return True
-        if client.is_group_link():
+        if client.is_group_link():  # a node of another group
             return False
 
         limit = self.output["pubsub" if client.is_subscribed() else "normal"]
@@ -78,7 +80,9 @@ class BufferLimits:
 
     def enforce(self, clients: Iterable[Client]) -> None:
         """Disconnect the clients that exceed their limits. Call it every second."""
-        if self.output == DEFAULTS:  # those are checked with each write
+        # A connection checks its limits when it writes to a slow client, which is enough for the
+        # defaults. Only configured limits are worth this scan of all clients.
+        if self.output == DEFAULTS:
             return
         behind = {client.id: client for client in clients if client.unsent_bytes()}
         self._over_since = {key: at for key, at in self._over_since.items() if key in behind}

@@ -9,8 +9,12 @@ to wait here, in two places:
                          └ held
 
 The *backlog* has the writes that do not fit into the `Window`, which all calls share. Reads skip
-it, and so may overtake them. A call is *held* if the gate has told it to wait, as it does during
-CLIENT PAUSE. A call that finds its queue full is refused.
+it, and so may overtake them. A call is *held* if the gate has told it to wait, as it does while
+a snapshot is loaded. A call that finds its queue full is refused.
+
+A caller must not share objects with the stored data, so `handed_out` copies each answer. A reply
+that exists only in RESP is returned in the form of `node.request` (`as_bypass`), and RESP's nil
+array becomes None.
 """
 
 from __future__ import annotations
@@ -77,7 +81,7 @@ class Call(Requester):
         self.target = target
         self.future = future
         self.calls: CallQueue | None = None  # set while its `count` includes this call
-        self.is_in_window = False
+        self.is_in_window = False  # True for a write that the `Window` counts
         self.is_remote = False  # it comes from another worker process of a web server
         self.value: Any = NO_ANSWER
 
@@ -134,13 +138,16 @@ class CallQueue:
         self.held: deque[Call] = deque()  # the gate told them to wait
         self.backlog: deque[Call] = deque()  # writes that wait for the window, before the gate
         self._backlog_bytes = 0
-        self._throttled_at = 0.0
+        self._throttled_at = 0.0  # when the backlog began, or was last drained
         self._window = Window(reader.proposer, reader.read_queue.steady_ns)
         self._writes_waiting = self._writes_answered = 0  # the counts that `Window` needs
         self.retry_soon = DeferredCall(loop, self.retry)
         self._dispatch_table = dispatch_table
-        self._idle = dispatch_table.executor.idle
+        self._idle = dispatch_table.executor.idle  # the machines' writes that last changed nothing
         self._retry_later = retry_later
+        # The gate sees us as three callers. An ordinary call may wait this long for data to load.
+        # That of `send_direct` does not wait. A resumed one skips the checks of memory and
+        # arguments.
         self._program = Caller(LEADERLESS_SECONDS_MAX)
         self._thread_caller = Caller()
         self._resuming = Caller()
@@ -152,6 +159,7 @@ class CallQueue:
             self.retry()
 
         command = self._command_of(call)
+        # `RAFT X` and `RAFT.X` are both accepted, but the table has only one of them.
         if (command is None or command.has_subcommands) and (real := respelled(call.words)):
             call.words = real
             command = self._command_of(call)
@@ -237,12 +245,13 @@ class CallQueue:
         if (
             command is None
             or not command.write
-            or command.prepare is not None
-            or command.unwrap is not None
+            or command.prepare is not None  # its arguments need validating
+            or command.unwrap is not None  # RAFT.ONCE
         ):
             return False
 
         gate = reader.gate
+        # A likely no-op, a check of slots and full memory all need the serving thread.
         if command.noop_score >= NOOP_SCORE_MIN or gate.router is not None or gate.is_full:
             return False
         if gate.admit(self._thread_caller, command, words) is not None:
@@ -288,7 +297,7 @@ class CallQueue:
                 self.held.appendleft(call)
                 self._retry_later()
                 return
-            self.reader.backdate(self._program.waits_since)
+            self.reader.backdate(self._program.waits_since)  # the wait counts toward its timeout
         self._drain_backlog()
 
     def _try(self, call: Call, command: Any) -> bool:
@@ -310,7 +319,7 @@ class CallQueue:
         command = command.chosen_by(words)
         may_block = command.whole is not command
         if may_block and call.future.is_abandoned:
-            call.finish(None)  # it would take a job for a caller that has cancelled
+            call.finish(None)  # its caller has cancelled, so a popped element would be lost
         elif not (command.write or command.read):
             call.finish(handed_out(self.reader.run_alone(call, command, words)))
         elif self.count >= CALLS_MAX or (command.write and self.reader.proposer.flow.is_full):
@@ -351,11 +360,15 @@ class CallQueue:
         # happening, the score gets high enough for the command to be tried as a no-op.
         if command.noop_score < NOOP_SCORE_MIN and command.name in self._idle:
             command.noop_score += 1
+        # Only commands of the main handler table are tried as no-ops.
         if call.target > 0 or not reader.write_noop(call, command, call.words):
             self._write(call, command.target)
 
     def write_last(self, call: Call) -> None:
-        """Write an entry that completes an admitted command, even while the node stops."""
+        """Write an entry that completes an admitted command, even while the node stops.
+
+        It skips the gate. An example is putting back an element whose BLPOP has lost its caller.
+        """
         call.calls = self
         self.count += 1
         self._write(call, call.target)

@@ -58,7 +58,8 @@ class ClientMemory:
         if not self.bytes_max:
             return False
 
-        # As in Redis, exempt clients do not count either. The links between groups are exempt.
+        # Clients with CLIENT NO-EVICT and nodes of other groups are never disconnected. As in
+        # Redis, their memory does not count toward the total either.
         sizes = {
             client: size
             for client in self._clients.values()

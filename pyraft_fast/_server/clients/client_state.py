@@ -26,7 +26,7 @@ class InputBuffer:
         self.held: list[list[str]] = []  # parsed, and waiting for their dispatch
         self.is_held = False  # the gate told the next command to wait
         self.unanswered_bytes = 0  # received since all commands were last answered
-        self.discard_bytes = 0  # of a refused argument, to be received before closing
+        self.discard_bytes = 0  # the rest of an oversized argument, to receive before closing
         self.is_reading = True  # from the socket
         self.has_ended = False  # the client sends no more
 
@@ -36,7 +36,7 @@ class InputBuffer:
 
     def held_bytes(self) -> int:
         """The memory that the input takes."""
-        words, size = self.parser.unfinished
+        words, size = self.parser.unfinished  # of a command that has only partly arrived
         for command in self.held:
             words += len(command)
             size += sum(map(len, command))
@@ -70,7 +70,7 @@ class InputBuffer:
         self.has_more = True
 
     def discard(self, size: int) -> None:
-        """Drop all unparsed input, of which `size` bytes are new."""
+        """Drop all unparsed input. `size` bytes have just arrived, and reduce `discard_bytes`."""
         self.discard_bytes = max(self.discard_bytes - size, 0)
         self.has_more = False
         self.parser = Parser()
@@ -98,5 +98,7 @@ class ClientInfo:
         self.peer = self.name = self.lib_name = self.lib_ver = ""
         self.seen = self.born = 0.0  # when it was last active, and when it connected
         self.is_evictable = True  # by `maxmemory-clients`
-        self.sent_bytes = 0
-        self.read_bytes, self.read_at = -1, 0.0  # its progress through `sent_bytes`, and when
+        self.sent_bytes = 0  # all output so far, including any that is still buffered
+        # How much of that had left our buffer at the last check, and when that number last grew. It
+        # tells a slow reader from an idle one, and is -1 while no output is waiting.
+        self.read_bytes, self.read_at = -1, 0.0

@@ -107,19 +107,19 @@ class Connection(Requester):
         self.read_mode = front.read_queue.default
         self.target = 0  # selects the database; see `_commands.state.databases`
         self.known = front.dispatch_table.known  # cached commands of that database
-        self.transaction: Mode | None = None
-        self.last_command = ""
+        self.transaction: Mode | None = None  # also set for a RESP2 subscriber
+        self.last_command = ""  # the latest connection command; data commands do not count
         self.blocked = False  # later commands must wait for the running one
         self.parked: ParkedReply | None = None  # set if that command may wait indefinitely
 
         self.proto = 2
         self.mute = REPLY_ON
-        self.wants_details = False  # about the program's exceptions; see `protocol._failures`
+        self.wants_details = False  # True for our own client, which rebuilds handlers' exceptions
         self.is_packed = False  # it carries only calls to machines; see `packed_calls`
         self.late: Queue[object] = Queue()  # answers that wait for those of earlier commands
         self._late_dues = Numbers()  # for each, the value of `answered` at which it is due
-        self.late_at = 0  # the value of `answered` at which the first late answer is due
-        self.answered = 0
+        self.late_at = 0  # the value of `answered` for the first late answer; 0 if none
+        self.answered = 0  # the calls of `deliver` so far
         self.unconfirmed = 0  # pieces of output that wait for a majority's digests
 
         self.transport: Transport | None = None  # None once the connection is gone
@@ -150,7 +150,9 @@ class Connection(Requester):
     def detach(self) -> None:
         """Release the client's state after its socket has closed. Its dispatched writes go on."""
         if self.socket is not None:
-            # Closing alone would drop a corked answer if there is unread input.
+            # `_send` may have corked the socket, so that the kernel still holds the last answer.
+            # Closing with unread input would reset the connection and drop it, whereas a shutdown
+            # sends it.
             plain = socket.socket(fileno=self.socket.fileno())  # uvloop's wrapper has no shutdown
             with contextlib.suppress(OSError):
                 plain.shutdown(socket.SHUT_WR)
@@ -191,7 +193,7 @@ class Connection(Requester):
         """Whether the client is a node of another group, which exempts it from memory limits.
 
         Anybody may send RAFT.LINK, even before AUTH. So the client must also have proven the
-        cluster's secret, or have the unrestricted rights that links need where there is none.
+        cluster's secret, or be logged in without restrictions, as links are if there is no secret.
         """
         if self.last_command != "raft.link" or not self.front.dispatch_table.router.commands:
             return False
@@ -278,6 +280,8 @@ class Connection(Requester):
                 # The handler broke off halfway, perhaps after it queued a write or blocked the
                 # connection. Replies may no longer match their commands, so the client must go.
                 self.abort()
+                # If it has left the shared batch half updated, other clients would get wrong
+                # replies too. Raising halts the node.
                 if not self.front.proposer.is_intact():
                     raise value.__cause__ or value
                 return
@@ -294,7 +298,7 @@ class Connection(Requester):
                 self.parked = value
                 value.expect_connection()
                 if self._expects_single_server():
-                    value.outlast_outages()
+                    value.outlast_outages()  # wait on, instead of failing with CLUSTERDOWN
             call_soon = self.front.loop.call_soon_threadsafe
             value.add_serving_callback(lambda done: call_soon(self.unblock, done.value, command))
 
@@ -318,6 +322,7 @@ class Connection(Requester):
             or full
             or (self.waiting > 0 and self.input.unanswered_bytes > bounds.unanswered_bytes_max)
         )
+        # A client that has not logged in may not pile up input in this way.
         if self.parked is not None or (self.writing_paused and self.caller.is_authenticated):
             want = True
 
@@ -528,6 +533,7 @@ class Connection(Requester):
         if self.transport is None:
             return
 
+        # Only unrestricted users get the tracebacks of the program's exceptions.
         if self.is_packed:
             value = pack_reply(value, self.wants_details, not self.caller.is_restricted)
         elif type(value) is PackedAnswer:
@@ -648,10 +654,11 @@ def connections_of(front: Front) -> Mapping[int, Connection]:
 
 
 class Fanout(Requester):
-    """A `Broadcaster` that collects a channel's messages, and delivers them together each turn.
+    """Collects consecutive messages of one channel, and gives them to its subscribers together.
 
     Appending each message to each subscriber is the main cost of PUBLISH. Only RESP2 subscribers
-    are served this way, because in RESP3 replies could fall between the messages.
+    are served this way, because in RESP3 replies could fall between the messages. This is a
+    `Requester` so that `proceed` runs at the end of the turn.
     """
 
     def __init__(self, front: Front, applier: Applier) -> None:

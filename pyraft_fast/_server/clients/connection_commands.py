@@ -54,9 +54,11 @@ NO_CLIENT_ID: Final = "client-id should be greater than 0"
 
 OK: Final = Status("OK")
 COMMANDS: Final = Commands("connection")
-for _name in ("ping", "echo", "readonly", "readwrite"):  # these can run out of order
+# These use no data, so they need not wait for earlier commands. Their replies still keep the order.
+for _name in ("ping", "echo", "readonly", "readwrite"):
     COMMANDS[_name] = base_worker.COMMANDS[_name]
 
+# WAIT and WAITAOF get a handler that can block the connection.
 for _name, _spec in copies.COMMANDS.items():
     COMMANDS[_name] = replace(_spec, function=replicas.wait)
 
@@ -81,11 +83,17 @@ def hello(connection: Connection, words: Words) -> object:
     permissions = connection.permissions
     if len(words) == 3 and words[2].upper() == "IDENTITY":
         return Map({**_greet(connection, words[:2]), **_identity(connection)})
+    # After a wrong password, `identify` catches up with the log and tries once more.
     return permissions.identify(connection, words, lambda: _greet(connection, words))
 
 
 def _identity(connection: Connection) -> dict[str, object]:
-    """Return the fields of `HELLO 3 IDENTITY`, by which our own client notices a wrong cluster."""
+    """Return the fields of `HELLO 3 IDENTITY`, by which our own client notices a wrong cluster.
+
+    `group` is the id of this Raft cluster, and `cluster` the id that all groups share. Without
+    groups they are equal, and either is "" until it is known. `ancestors` are the Raft clusters
+    from whose data this one was made.
+    """
     front = connection.front
     members, groups = front.members(), front.dispatch_table.router.state
     group = f"{members.cluster:016x}" if members.cluster else ""
@@ -120,7 +128,7 @@ def _greet(connection: Connection, words: Words) -> Map:
             "proto": connection.proto,
             "id": connection.id,
             "mode": connection.front.gate.mode,
-            "role": "master",
+            "role": "master",  # every node accepts writes
             "modules": [],
         }
     )
@@ -336,7 +344,7 @@ def describe(connection: Connection) -> str:
     queued = len(transaction.commands) if isinstance(transaction, Transaction) else -1
     database = -1 if connection.target == NOWHERE else database_of(connection.target)
 
-    flags = ""
+    flags = ""  # Redis' letters
     if connection in connection.front.monitors:
         flags += "O"
     if subscriber is not None:

@@ -34,18 +34,18 @@ from pyraft_fast.errors import InvariantError, NeedsServingThread, RaftException
 from pyraft_fast.future import CompletedFuture, Future
 from pyraft_fast.read_level import ReadLevel
 
-# Slow commands would stall the caller's event loop. Each slow run earns its command a fine, each
-# call pays off 1, and a command that owes too much runs in the serving thread. One fine is allowed,
-# since any run can be preempted.
+# Slow commands would stall the caller's event loop. So a run of over 1 ms adds 64 to its command's
+# `fines`, and each call subtracts 1. Above 100, the command runs in the serving thread. That takes
+# two slow runs close together, since a single one may just have been preempted.
 SLOW_NS: Final = 1_000_000
 SLOW_FINE: Final = 64
 FINES_MAX: Final = 100
-# A program that reads without a pause keeps the interpreter from the serving thread, and its event
+# A program that reads without a pause keeps the GIL from the serving thread, and its event
 # loop from other tasks. So it yields to the tasks after PAUSE_NS, and to the thread after BURST_NS.
 PAUSE_NS: Final = 200_000
 BURST_NS: Final = 2_000_000
 TURN_SECONDS: Final = 0.001  # if the thread is busy for longer, the read queues up there
-READ_NS_MIN: Final = 2000  # what a read counts for at least, in case the clock is coarse
+READ_NS_MIN: Final = 2000  # the least that a read adds to a burst, as the clock may be coarse
 
 
 class DirectRead:
@@ -67,16 +67,18 @@ class DirectReads:
         self._gate = front.gate
         self._queue = shard.read_queue
         self._caller = Caller()
-        # Replies may have to be held back, and a greenlet must not hold the locks of a thread.
+        # Direct reads are off in digest mode `all`, where the `holder` must delay each reply. They
+        # are also off with greenlets, which share a thread, so that its locks would not keep them
+        # apart.
         self._is_possible = shard.reader.holder is None and not has_greenlets()
         self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
         self._table_version = -1
         self._ended_ns = 0  # when the last read ended
-        self._burst_ns = 0
-        self._gave_way_ns = 0
+        self._burst_ns = 0  # how long reads have followed each other without a pause
+        self._gave_way_ns = 0  # when a read last yielded to the caller's other tasks
         self._context = Context()  # empty like the serving thread's, so decimals round alike
-        self._must_repeat = False
-        self.thread = 0  # in which a read is running now
+        self._must_repeat = False  # set by `allows_inside` to discard the running read
+        self.thread = 0  # the id of the thread in which a read is running now, or 0
 
     def run(self, words: Words, wanted: ReadLevel | None) -> Future | None:
         """Run a read at the read level `wanted`, or at the node's default if that is None.
@@ -85,6 +87,7 @@ class DirectReads:
         """
         queue = self._queue
         level: ReadMode = queue.default if wanted is None else queue.level(wanted)
+        # A level without `is_current` always needs a round.
         if level.is_current is None or not self._is_possible or self.thread:
             return None
         read = self._find(words[0])
@@ -163,9 +166,11 @@ class DirectReads:
             or self._reads.get(words[0]) is not read
         ):
             return False  # an entry has changed what the name means
+        # A read must not overtake the program's calls that wait at the gate.
         if state.is_ending() or not state.started.done() or self._front.calls.held:
             return False
-        if self._front.monitors and self._front.workers:  # only the serving thread can show it
+        # MONITOR shows the program's calls if workers share the node, and needs the serving thread.
+        if self._front.monitors and self._front.workers:
             return False
 
         gate = self._gate
@@ -232,7 +237,7 @@ class DirectReads:
         return False
 
     def _count(self, level: ReadMode, command: BoundCommand, words: Words, took_ns: int) -> None:
-        level.at_once.count += 1
+        level.at_once.count += 1  # the number of reads at this level
         command.stats.calls += 1
         command.stats.times.add(took_ns, 1)
         self._front.stats.commands += 1

@@ -40,8 +40,8 @@ class Dispatcher:
         self.input = connection.input
         self._front = connection.front
         self._window = Window(self._front.proposer, self._front.read_queue.steady_ns)
-        self._throttled_at = 0.0  # when the window held back the next command, if it did
-        self._exec_answer = 0  # which of the connection's answers is that of its latest EXEC
+        self._throttled_at = 0.0  # when the window held back the next command, or 0
+        self._exec_answer = 0  # `connection.answered` reaches this with the latest EXEC's reply
 
     # Called by the event loop. An exception in any of these halts the node.
 
@@ -57,7 +57,7 @@ class Dispatcher:
     def data_received(self, data: bytes) -> None:
         try:
             self._receive(data)
-        except Exception as error:  # as `fatal_errors` does, at no cost
+        except Exception as error:  # like `fatal_errors`, without the cost of a `with`
             mark_fatal(error)
             raise
 
@@ -70,7 +70,9 @@ class Dispatcher:
             return
 
         # The previous input came from this client too, so no other is likely to share its
-        # batch or round. We send those right away, instead of at the end of the turn.
+        # batch or round. We send those right away, instead of at the end of the turn: `take_turn`
+        # returns True if calling `end_turn` is now up to us. A *delegated* proposer is on loan to
+        # the program's threads, and we leave it there.
         sends = not front.proposer.is_delegated and front.proposer.take_turn()
         asks = front.read_queue.take_turn()
         try:
@@ -158,6 +160,7 @@ class Dispatcher:
         size = self.input.parser.refused_bytes
         if 0 < size <= bounds.input_bytes_max:
             client.reply(ProtocolError(f"{error}; {self._front.limits.size_advice()}"))
+            # The argument and its line end are still to come, less the part that has arrived.
             client.close_after_input(size + len(b"\r\n") - self.input.parser.pending)
         else:
             client.reply(error)
@@ -183,6 +186,8 @@ class Dispatcher:
 
             # Time at the gate counts toward a command's timeout, and so does time behind a full
             # window during an outage. Otherwise the client would wait for two timeouts in a row.
+            # This applies only if the gate's own deadline was still running, give or take one
+            # retry. CLIENT PAUSE sets no deadline, so its time does not count.
             if (
                 was_held
                 and taken
@@ -225,7 +230,7 @@ class Dispatcher:
         client = self.connection
         available = bounds.pipeline_commands_max - client.waiting - client.late.size
         commands = self.input.parse(min(available, TAKE_MAX))
-        if self._front.translate is not None:
+        if self._front.translate is not None:  # it undoes `rename-command`
             self._front.translate(commands)
         return commands
 
@@ -264,7 +269,8 @@ class Dispatcher:
                         break
                     continue
 
-            # A script may be wrapped with its user's name. Monitors see it as it was sent.
+            # A script runs on every node, and its calls must obey this user's rules and our renamed
+            # commands there too. So `signed` wraps it with them. Monitors see it as it was sent.
             sent = words
             if client.caller.is_restricted or front.translate is not None:
                 command, words = client.permissions.signed(client, command, words)
@@ -342,6 +348,7 @@ class Dispatcher:
 
     def _report(self, command: BoundCommand, words: list[str]) -> None:
         """Tell client-side caching and the monitors of a dispatched command."""
+        # With CLIENT TRACKING, a connection has a table of its own. `advance` ends CLIENT CACHING.
         if self.connection.dispatch_table is not self._front.dispatch_table:
             self.connection.dispatch_table.advance(command.name)
         if self._front.monitors and command.name != "monitor":
@@ -393,7 +400,7 @@ class Dispatcher:
             client.close()
             error = http_error()
         elif command is not None and command.name == "select" and words[1:] != ["0"]:
-            client.deselect()
+            client.deselect()  # its next commands must not run in database 0 by mistake
 
         error = transactions.refused(client, command, error)
         if client.dispatch_table is not self._front.dispatch_table:
@@ -413,7 +420,9 @@ class Dispatcher:
         front = self._front
         command.stats.calls += 1
 
-        # After RPUSH has woken a client, LLEN must not count the element that this client gets.
+        # After RPUSH has woken a blocked client, LLEN must not count the element that this client
+        # gets. `promised` has the keys with such a pop in flight, and `follow` puts the read behind
+        # it.
         if front.promised and not (
             client.is_packed
             or front.promised.keys().isdisjoint(words)

@@ -32,7 +32,7 @@ logger = get_logger(__name__)
 
 
 class Stats:
-    """Totals since the node started."""
+    """Totals since the node started, or since they were reset."""
 
     def __init__(self) -> None:
         self.reset()
@@ -45,7 +45,7 @@ class Stats:
         self.bytes_in = 0
         self.bytes_out = 0
         self.per_second = 0
-        self._seen = (0.0, 0)
+        self._seen = (0.0, 0)  # the time and `commands` at the last update of the rate
 
     def count_commands(self, count: int) -> None:
         self.commands += count
@@ -98,11 +98,11 @@ class Front:
         self.members = members
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
-        self.is_parting = False  # the node stops: a refusal also ends its connection
+        self.is_parting = False  # the node stops, so connections close once their input has run
         self.is_cut_off = False  # from the majority, for so long that clients were sent away
         self.clock = loop.time()  # advances once a second
         self._ids = last_id
-        self._last_heard = 0
+        self._last_heard = 0  # the id of the sender of the latest input
 
         self.clients_max = CLIENTS_MAX
         self.limits = BufferLimits(loop)
@@ -122,7 +122,8 @@ class Front:
         self.stats.second_passed(self.clock)
         self.limits.enforce(self.clients.values())
         if idle_seconds_max:
-            since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
+            # A client's last activity is stamped with `clock`, which may be a second behind.
+            since = self.clock - idle_seconds_max - 1
             for client in list(self.clients.values()):
                 client.close_if_idle(since)
 
@@ -191,11 +192,15 @@ class Front:
         self.is_cut_off = False
 
     def is_stopping(self) -> bool:
-        """Whether the node refuses commands because it shuts down."""
+        """Whether the node shuts down. After a removal, the gate has another error."""
         return isinstance(self.gate.closed, TryAgain)
 
     def is_away(self) -> bool:
-        """Whether the node is starting, stopping or cut off, so that clients have to reconnect."""
+        """Whether the node is starting, stopping or cut off, so that clients have to reconnect.
+
+        Ordinary Redis clients then get LOADING, which their libraries retry. `gate.startup` is set
+        until the node has caught up with the log.
+        """
         if self.gate.closed is not None:
             return self.is_stopping()  # a removed node will not be back
         return self.is_cut_off or self.gate.startup is not None

@@ -1,6 +1,9 @@
 """RAFT.LINK, by which the nodes of other groups call this one on its client port.
 
 `_server.sharding` answers the calls. It knows nothing of connections, so we pass it the caller.
+
+HELLO and PROVE are a handshake in which the other node proves that it has the cluster's secret, and
+CALL carries a request. The handler checks the caller's rights itself, so the command needs no AUTH.
 """
 
 from __future__ import annotations

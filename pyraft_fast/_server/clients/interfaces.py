@@ -25,7 +25,13 @@ ConnectionT_contra = TypeVar("ConnectionT_contra", contravariant=True)
 
 
 class Client(Protocol):
-    """A `Connection`, as far as `Front` and the limits need it to measure, wake and close it."""
+    """A `Connection`, as far as `Front` and the limits need it to measure, wake and close it.
+
+    `unsent_bytes` is its unread output, and `held_bytes` all the memory that it takes. A *group
+    link* is a node of another group. `close_now` sends the existing replies first, `abort` drops
+    them, and `cut` aborts with a warning. A forked child calls `release_socket` to let go of its
+    copy.
+    """
 
     id: int
     info: ClientInfo
@@ -55,7 +61,12 @@ class WorkerClient(Protocol):
 
 
 class Authorizer(Protocol[ConnectionT_contra]):
-    """Logs a connection in, and adds its user to its scripts. `Permissions` implements it."""
+    """Logs a connection in, and adds its user to its scripts. `Permissions` implements it.
+
+    `begin` gives a new client the default user, or returns the error that keeps it out. `become`
+    records a login. `identify` runs `answer`, the login itself, and after a wrong password repeats
+    it once the node has caught up. `signed` wraps a script with its user's name for the log.
+    """
 
     users: Users
 
@@ -70,7 +81,12 @@ class Authorizer(Protocol[ConnectionT_contra]):
 
 
 class WatchKeeper(Protocol[ConnectionT]):
-    """Keeps each client's WATCH, and logs its conditional EXEC. `ClientWatches` implements it."""
+    """Keeps each client's WATCH, and logs its conditional EXEC. `ClientWatches` implements it.
+
+    A `Watch` is an id that is unique in the cluster, and a `WatchEntry` adds its size and
+    databases. `leave` removes and returns a client's watch. `forget` drops a proposed EXEC that has
+    failed.
+    """
 
     by_client: dict[ConnectionT, WatchEntry]
 

@@ -33,7 +33,7 @@ def in_steps(command: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundC
     def begin(node: object, words: Words) -> Future:
         call = Call(words, command.target, Future(words))
         call.read_mode = level
-        calls.resume(call, command.as_read(read))
+        calls.resume(call, command.as_read(read))  # the gate has admitted it once already
         return call.future
 
     return BoundCommand(command.name, begin, command.least, command.most, command.failures)

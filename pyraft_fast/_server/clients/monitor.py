@@ -1,7 +1,7 @@
 """SLOWLOG, LATENCY and MONITOR, which show an operator what this node is busy with.
 
 The first two report what `slow_log` has recorded. MONITOR streams clients' commands at dispatch,
-without its secrets. It does not show the writes that arrive from other nodes through the log.
+without their secrets. It does not show writes that arrive from other nodes through the log.
 Replies match Redis 7.2.
 """
 
@@ -33,7 +33,7 @@ SHOWN_WORDS_MAX: Final = 128
 SHOWN_LENGTH_MAX: Final = 1024  # of a word
 SLOWLOG_SHOWN: Final = 10
 WORKER: Final = "unix:worker"  # libraries parse this address as that of a Unix socket
-EVENT: Final = "command"
+EVENT: Final = "command"  # the only one of Redis' latency events that we record
 NOTHING_SLOW: Final = (
     "No slow commands were recorded. LATENCY records those that take at least "
     "latency-monitor-threshold milliseconds; 0 turns it off."
@@ -146,6 +146,7 @@ def _histograms(connection: Connection, names: list[str]) -> Map:
         if times is None or not times.count:
             continue
         classes = Map()
+        # Round the end of each of our finer buckets up to microseconds, and then to a power of two.
         for end_ns, total in times.ends():
             end_us = -(-end_ns // NS_PER_US)
             classes[1 << (end_us - 1).bit_length()] = total  # cumulative, so the last one wins
@@ -205,12 +206,13 @@ def monitor(connection: Connection, words: Words) -> Status:
 
 def show(connection: Connection, words: list[str]) -> None:
     """Send a client's command to all monitors."""
-    if words[0].lower() != "raft.link":  # traffic between groups, which includes users
+    if words[0].lower() != "raft.link":  # traffic between groups may carry users' credentials
         _show(connection.front, connection.target, connection.info.peer, decode_raw(words))
 
 
 def show_worker_call(front: Front, target: int, words: Words) -> None:
     """Send the command of a web server's worker to all monitors, as its program has written it."""
+    # A positive target names no database, and is shown as database 0.
     _show(front, min(target, 0), WORKER, unwrapped(words))
 
 
@@ -222,7 +224,8 @@ def show_own_call(front: Front, words: Words) -> None:
     """
     if not front.workers or source_of(words) is not PROGRAM:
         return
-    if not unwrapped(words)[0].startswith("zookeeper."):  # that port's traffic, with its passwords
+    # The ZooKeeper port serves its clients by calling a machine. Those calls may hold passwords.
+    if not unwrapped(words)[0].startswith("zookeeper."):
         show_worker_call(front, 0, words)
 
 

@@ -1,11 +1,15 @@
 """Which user each client is, and what the rules of that user allow.
 
-The gate asks only about restricted users, once, at the node that the client is connected to. What a
-script calls is known only when it runs, so a script goes into the log with its user's name
-(`_commands.acl.run_as`).
+The gate asks only about restricted users, once, at the node that the client is connected to. But a
+script's calls are known only when it runs, so it goes into the log as `RAFT.AS user EVAL ...`. The
+second word is the user's *signature*: its name, plus its rules if other nodes cannot know them.
 
 When the log changes a user, its connections follow at once on every node. A waiting command that is
 now forbidden is refused. A client is closed if its user is gone, or may not hear its channels.
+
+`gate.startup` is set until the node has caught up with the log. Until then, logins are checked
+against a saved copy of the users. A `Denial` says what a refusal is `about` (a command, key,
+channel or option), and gives its index among those and its name.
 """
 
 from __future__ import annotations
@@ -124,6 +128,7 @@ class Permissions:
         """Record a failed AUTH or HELLO in the ACL LOG."""
         name = words[0].lower()
         options = [word.upper() for word in words]
+        # The forms are `HELLO 3 AUTH user password`, `AUTH user password` and `AUTH password`.
         at = options.index("AUTH", 1) + 1 if name == "hello" else 1
         user = words[at] if len(words) > 2 else DEFAULT
         self.users.denials.record(PASSWORD, TOPLEVEL, name, user, describe(connection))
@@ -140,7 +145,7 @@ class Permissions:
         """Treat a client as new. Returns an error if protected mode keeps it out."""
         connection.caller = ClientIdentity(self, connection)
         self.become(connection, self.users.known[DEFAULT])
-        connection.caller.is_authenticated = self.users.lets_in
+        connection.caller.is_authenticated = self.users.lets_in  # `default` needs no password
         return self._refuse_stranger(
             self.users.lets_in, connection.info.peer, local_address(connection)
         )
@@ -169,10 +174,14 @@ class Permissions:
         """Return the error for a command that the user may not run, or None. Updates ACL LOG."""
         caller = connection.caller
         plan = self._plan(caller.user, command)
+        # Before a login, the gate lets only commands such as AUTH get here, and anyone may send
+        # those.
         if (plan is not None and plan.allows(words)) or not caller.is_authenticated:
             return None
 
         denial = self._denial(caller.user, words)
+        # StackExchange.Redis takes any reply to CLUSTER NODES for a Redis Cluster, unless its user
+        # may also read the number of databases. In that case it gets a standalone server's error.
         if denial is None and command.name == "cluster" and self._front.gate.router is None:
             return refuse_probe(connection.info.lib_name, caller.user, words)
         if denial is None or (caller.is_queueing and denial.about == OPTION):  # EXEC reports that
@@ -193,6 +202,7 @@ class Permissions:
         A plan can only allow a call. All other calls get the full check in `_denial`.
         """
         version = self._front.dispatch_table.version
+        # `user.plans` is (version of the dispatch table, plans by command name).
         if user.plans is None or user.plans[0] != version or len(user.plans[1]) >= PLANS_MAX:
             user.plans = version, {}
 
@@ -217,7 +227,7 @@ class Permissions:
 
         spec = self._catalogue.find(words)
         if spec is None or not self._catalogue.fits(words):
-            return None  # it will be refused
+            return None  # it fails anyway, as an unknown command or for its number of words
 
         # An option such as SORT's BY reads keys by a pattern, so it needs access to all keys.
         denial = user.denial(spec, words)
@@ -280,7 +290,7 @@ class Permissions:
             self._close(connection)
 
         parked = connection.parked
-        if parked is not None and parked.cmd:
+        if parked is not None and parked.cmd:  # the words of the waiting command
             denial = self._denial(user, [as_text(word) for word in parked.cmd])
             if denial is not None:
                 self._front.loop.call_soon(parked.leave, refused(denial, user.name))

@@ -61,12 +61,13 @@ class Ports:
             self._context = Reloadable(
                 "certificate for clients",
                 lambda: ClientContexts(settings),
-                ClientContexts.check_successor,
+                ClientContexts.check_successor,  # decides whether new files may replace the old
                 lambda: files_of(settings),
                 logger.warning,
             )
-            self._buffer = make_buffer()
-            # Silent connections must not take all descriptors before the oldest is closed.
+            self._buffer = make_buffer()  # all TLS clients share it for receiving
+            # When too many handshakes are pending, the oldest is closed. That limit must be reached
+            # before peers that connect and stay silent have taken all descriptors.
             files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
             self._handshakes = PendingHandshakes(
                 loop, min(HANDSHAKES_MAX, files_max // 2), HANDSHAKE_SECONDS_MAX
@@ -95,7 +96,7 @@ class Ports:
     def _secured(self) -> SecuredStream:
         context = self.tls_context()
         if context is None:
-            raise broken("a port for TLS has certificates")
+            raise broken("a port for TLS has certificates")  # names the violated invariant
         return SecuredStream(
             self._plain, context, self._buffer, self._handshakes, self._handshake_failed
         )

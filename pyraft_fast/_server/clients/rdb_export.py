@@ -45,7 +45,9 @@ PIECE_BYTES: Final = 64 * KIB
 WARNING_BYTES_MAX: Final = 16 * KIB
 KEYS_SHOWN: Final = 10
 POLL_SECONDS: Final = 0.01  # while the client is not reading
-STALL_SECONDS: Final = IDLE_SECONDS + 10  # the child also sleeps while it waits for the client
+# A child without progress for this long is taken to hang. That must be longer than IDLE_SECONDS,
+# for which a client may stop reading, because the child makes no progress then either.
+STALL_SECONDS: Final = IDLE_SECONDS + 10
 
 
 @COMMANDS.connection(
@@ -54,7 +56,8 @@ STALL_SECONDS: Final = IDLE_SECONDS + 10  # the child also sleeps while it waits
 def replconf(connection: Connection, words: Words) -> Reply:
     if all(option(word) in ("CAPA", "RDB-ONLY") for word in words[1::2]):
         return Status("OK")
-    # A replica would ignore the error, and then fetch all data over and over.
+    # Other options come from a real replica. We close its connection, because it would ignore a
+    # mere error, and then fetch all data over and over.
     return {"quit_after_send": CommandError("replication is not supported, only redis-cli --rdb")}
 
 
@@ -87,7 +90,7 @@ class Export(ParkedReply):
 
         # Only the wait for current data matters here, not the answer of the read.
         read = Call(["raft.clock"], 0, Future())
-        read.read_mode = connection.front.read_queue.strict
+        read.read_mode = connection.front.read_queue.strict  # linearizable
         read.future.add_serving_callback(lambda done: self._loop.call_soon(self._start, done.value))
         connection.front.calls.submit(read)
         connection.front.flush_soon()
@@ -149,7 +152,7 @@ class Export(ParkedReply):
             self._watch.cancel()
         if self._child is not None:
             self._loop.remove_reader(self._child.channel.fileno())
-            # A large process takes a while to end.
+            # Closing waits for the child to exit. For a large process, that would block the loop.
             threading.Thread(target=self._child.close, daemon=True).start()
 
         if warning := self._warning.readline().rstrip(b"\0\n"):
@@ -159,7 +162,7 @@ class Export(ParkedReply):
 
 
 def _supported(entries: Iterable[Entry], warning: mmap.mmap) -> Iterator[Entry]:
-    """Yield what Redis can hold, and then describe the rest in `warning`."""
+    """Yield the entries that Redis can hold. Describe the others' `trouble` in `warning`."""
     count = 0
     examples = []
     for entry in entries:
@@ -182,11 +185,12 @@ def _write(store: Store, form: str, warning: mmap.mmap, file: BinaryIO) -> int:
 
     If the node dies, the next write fails, which ends the child too.
     """
-    detach(file.fileno())
-    marker = secrets.token_hex(20).encode()
+    detach(file.fileno())  # close all other inherited files
+    marker = secrets.token_hex(20).encode()  # Redis expects 40 characters
     entries = rdb_entries(
         store.dump_items(),
-        store.shift_ms,
+        store.shift_ms,  # converts deadlines from the log's clock to the wall clock
+        # A program's key 7 is exported as "7", unless this finds that name taken.
         lambda number, key: key in store.databases.enter(number).data,
     )
     supported = _supported(entries, warning)

@@ -41,7 +41,9 @@ def without_secret_arguments(words: Words, secrets: SecretParameters) -> Words:
         return words
     envelope, command = split_envelope(words)
     name, *arguments = command
-    if name == EXEC:  # the log entry of a watched transaction, which holds all its writes
+    # A watched transaction is logged as one command with all its writes nested inside. Any of them
+    # may hold a secret, so we show no arguments.
+    if name == EXEC:
         return [name]
     is_secret = secrets.get(unpinned(str(name).lower()))
     if is_secret is None:
@@ -52,7 +54,8 @@ def without_secret_arguments(words: Words, secrets: SecretParameters) -> Words:
 
 def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[str]:
     """Convert the words to strings, and redact passwords."""
-    if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):  # it may hold users
+    # The system command of groups ends with a packed payload, which may hold users' credentials.
+    if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):
         words = [*words[:-1], REDACTED]
     texts = [text_of(word) for word in words]
 
@@ -64,7 +67,7 @@ def without_secrets(words: Words, text_of: Callable[[Any], str] = str) -> list[s
     if name == "acl":  # any rule may contain a password
         return [*texts[:3], *[REDACTED] * (len(texts) - 3)]
     if name == "config":
-        for at in range(2, len(texts) - 1, 2):
+        for at in range(2, len(texts) - 1, 2):  # CONFIG SET name value name value ...
             option = texts[at].lower()
             if option in SECRETS or _SECRET.search(option):
                 texts[at + 1] = REDACTED
@@ -77,6 +80,7 @@ def shortened(words: Words, words_max: int, length_max: int) -> list[str]:
     left = len(words) - words_max
     if left <= 0:
         return without_secrets(words, cut)
+    # The remark takes the place of the last word, so one more is left out.
     return [*without_secrets(words[: words_max - 1], cut), f"... ({left + 1} more arguments)"]
 
 
@@ -104,6 +108,6 @@ def quoted(text: str) -> str:
         return f'"{text}"'
     try:
         data = text.encode("utf-8", "surrogateescape")
-    except UnicodeEncodeError:  # a Python caller can pass half a character
+    except UnicodeEncodeError:  # a Python caller can pass a lone surrogate
         data = text.encode("utf-8", "surrogatepass")
     return '"' + "".join(_ESCAPED_BYTES[byte] for byte in data) + '"'

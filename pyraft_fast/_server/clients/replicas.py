@@ -5,6 +5,9 @@ replicas, is answered at once, while `WAIT 4 0` has to wait for the slowest node
 
 Only the leader knows how far the other nodes are. A follower reports no replicas in INFO, and
 answers with the number that is guaranteed.
+
+A `CopyRequest` holds the copies that a command asks for, and those known to exist. It starts with
+the guaranteed number, and never waits for more peers than a status reports on.
 """
 
 from __future__ import annotations
@@ -44,6 +47,7 @@ class Replication(ParkedReply):
         self._host = host
         self._loop = loop
         self._wanted = wanted
+        # A timeout of 0 means no limit.
         self._until = self._loop.time() + (wanted.timeout_ms / 1000 or math.inf)
         self._pause_seconds = FIRST_PAUSE_SECONDS
         self._index: int | None = None
@@ -60,6 +64,7 @@ class Replication(ParkedReply):
     def _count(self, asked: Future) -> None:
         """Count the copies in a status from consensus, and then answer or poll again."""
         status, wanted = asked.value, self._wanted
+        # If consensus could not answer, we report the copies that are known so far.
         if not isinstance(status, dict) or "commit" not in status:
             self.leave(self.otherwise)
             return

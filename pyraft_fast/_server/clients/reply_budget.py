@@ -23,7 +23,7 @@ ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a single-key write is
 
 
 class ReplyBudget:
-    """The budget of one connection. Its methods take that connection as their first argument."""
+    """The budget of one connection, which its methods get as `requester`."""
 
     def __init__(self, host: Host, proposer: Proposer) -> None:
         self._host = host
@@ -32,14 +32,18 @@ class ReplyBudget:
         self.unestimated = 0  # single-key writes since the last estimate
 
     def admits(self, requester: Requester, command: BoundCommand, words: list[str]) -> bool:
-        """Whether a write, and the reads queued before it, can join the open batch."""
+        """Whether a write, and the reads queued before it, can join the open batch.
+
+        The write would make those reads piggyback. They could then no longer wait for the client
+        either, so only a limited number may do so in each batch.
+        """
         if requester.queued_count and requester.queued_count > self._proposer.piggybacks_left(
             requester
         ):
             return False
         return (
             command.estimate_reply is None
-            or len(words) < command.estimate_least
+            or len(words) < command.estimate_least  # shorter calls have small replies
             or self._reserve(requester, command, words)
         )
 
@@ -68,13 +72,16 @@ class ReplyBudget:
     def admits_all(
         self, requester: Requester, commands: list[tuple[BoundCommand, list[str]]]
     ) -> bool:
-        """Reserve room for a transaction's replies. Returns False if it cannot be pipelined."""
+        """Reserve room for a transaction's replies. Returns False if it cannot be pipelined.
+
+        It then waits for the client's earlier commands, and runs with nothing else in flight.
+        """
         writes = reply_bytes = 0
         for command, words in commands:
             writes += command.write
             if command.estimate_reply is not None and len(words) >= command.estimate_least:
                 reply_bytes += self._reply_bytes(command, words)
-        if not writes:
+        if not writes:  # it runs as a read, which can wait for the client
             return True
 
         if requester.queued_count + len(commands) - writes > self._proposer.piggybacks_left(
@@ -97,5 +104,5 @@ class ReplyBudget:
         except RaftException:
             return 0
         except BaseException as error:
-            command.check_failed(error)
+            command.check_failed(error)  # records the fault; the write still runs
             return 0

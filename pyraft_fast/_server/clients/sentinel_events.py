@@ -3,7 +3,7 @@
 Clients that are configured for Sentinel follow a failover by these events. Each node acts as a
 sentinel, and presents the leader as the master and the other members as its replicas.
 
-A new leader is announced after one second. Until then, clients that lost the old leader are still
+A new leader is announced after 1 to 2 s. Until then, clients that lost the old leader are still
 searching, and ioredis gives up for good if the message arrives meanwhile. The delay does no harm,
 because every node accepts commands.
 """
@@ -33,7 +33,7 @@ class SentinelEvents:
     def __init__(self, channels: Channels, nid: str, name: str) -> None:
         self._channels = channels
         self._nid = nid
-        self._name = name
+        self._name = name  # the master's name, by which Sentinel clients ask for this cluster
         self._leader = ""  # address of the last known leader
         self._announced = ""  # address of the last announced leader
         self._is_new = False  # the leader changed within the last second
@@ -41,7 +41,11 @@ class SentinelEvents:
         self._down: set[str] = set()
 
     def role_changed(self, role: RoleStatus) -> None:
-        """Record the leader's address. Our own counts only once our role says "leader" too."""
+        """Record the leader's address. Our own counts only once our role says "leader" too.
+
+        A newly elected node is named as the leader at once, but shows that role only when it has
+        applied all earlier entries.
+        """
         is_known = role.leader_nid and role.leader_addr
         if is_known and (role.leader_nid != self._nid or role.role == "leader"):
             self._is_new |= role.leader_addr != self._leader
@@ -67,6 +71,7 @@ class SentinelEvents:
             self._announced = self._leader
         self._is_new = False
 
+        # The first argument only serves to recognize this node, which is not among `peers`.
         down = {str(peer["nid"]) for peer in peers if is_down({}, peer)}
         for nid in sorted(down ^ self._down):
             member = (self._members or {}).get(nid)

@@ -21,7 +21,7 @@ from pyraft_fast._server.clients.redaction import (
 )
 from pyraft_fast._server.dispatch.command_stats import NEVER_NS, Stopwatch
 
-NO_PEER: Final = "0.0.0.0:0"  # Jedis parses the address of every entry
+NO_PEER: Final = "0.0.0.0:0"  # not "", because Jedis parses the address of every entry
 WORDS_MAX: Final = 32
 LENGTH_MAX: Final = 128  # of a word
 SECONDS_KEPT: Final = 160  # samples in LATENCY HISTORY
@@ -30,7 +30,7 @@ NS_PER_MS: Final = 1_000_000
 
 
 class SlowLogEntry(NamedTuple):
-    """A SLOWLOG entry. It names no client if the command was sent to another node."""
+    """A SLOWLOG entry. It names a client only if one of this node's connections sent it."""
 
     number: int
     seconds: int  # when it ended, epoch
@@ -47,13 +47,14 @@ class SlowLog:
         self._secrets = secrets
         self._stopwatch = stopwatch
         self._count = 0
-        self._log_ns = self._event_ns = NEVER_NS
+        self._log_ns = self._event_ns = NEVER_NS  # the thresholds of SLOWLOG and of LATENCY
         self.commands: deque[SlowLogEntry] = deque()
         self.seconds: deque[tuple[int, int]] = deque(maxlen=SECONDS_KEPT)  # (epoch, ms)
         self.worst_ms = 0  # since the last reset
 
     def choose(self, settings: Settings) -> None:
         """Apply the configured thresholds and length."""
+        # As in Redis, a negative threshold turns SLOWLOG off, and 0 turns LATENCY off.
         self._log_ns = NEVER_NS if settings.slow_us < 0 else settings.slow_us * NS_PER_US
         self._event_ns = settings.latency_ms * NS_PER_MS or NEVER_NS
         self.commands = deque(self.commands, settings.slow_log_max)

@@ -28,6 +28,7 @@ from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_
 from pyraft_fast.errors import ClusterDown, Loading, RaftException
 
 GRACE_SECONDS: Final = 0.8  # after the start all commands wait: most nodes have caught up by then
+# How long a command waits before it is refused, while the node catches up or looks for a leader.
 CATCH_UP_WAIT_SECONDS: Final = 0.9
 LEADER_WAIT_SECONDS: Final = 1.6
 
@@ -51,7 +52,7 @@ class StartupAccess:
         self._path = NodeFile.USERS.path(folder, host.nid)
         self._grace_until = float("inf")
         self._cluster = 0
-        self.has_copy = False
+        self.has_copy = False  # True once we know the users from the file, or have caught up
         self._is_outdated = False  # the users have changed since the copy was saved
         self.close()
 
@@ -69,7 +70,7 @@ class StartupAccess:
         match read_small(self._path, self._disk):
             case [saved, dict(rules)] if saved == cluster:
                 self.has_copy = True
-                self._users.pin(rules)
+                self._users.pin(rules)  # logins go by these, whatever the replay passes through
             case [saved, None] if saved == cluster:
                 self._is_outdated = True
 
@@ -89,7 +90,7 @@ class StartupAccess:
         if self._roles.current.serving:
             is_stuck = bool(self._stall)  # it may never catch up without an operator
             return self.has_copy and (spec.harmless or (is_stuck and spec.leaderless))
-        if not self.has_copy:  # it has yet to meet its cluster
+        if not self.has_copy:  # it has never caught up, so it knows no users to check against
             return spec.harmless
 
         # A node that reaches no leader cannot learn more, so it runs what concerns itself alone.
@@ -112,7 +113,7 @@ class StartupAccess:
     def open(self) -> None:
         """The node has caught up: go by the users in the log from now on."""
         self._cluster = self._applier.members.cluster or self._link.cluster
-        self.has_copy = self._is_outdated = True
+        self.has_copy = self._is_outdated = True  # so that `save` writes the file
         self._gate.startup = None
         self._users.pin(None)
         self._users.are_current.set()
@@ -134,6 +135,7 @@ class StartupAccess:
         if self._users.are_current.is_set() and self._is_outdated:
             self._is_outdated = False
             rules = self._users.rules()
+            # The length of the text only estimates that of the file, so leave a wide margin.
             fits = len(ascii(rules)) < SMALL_BYTES_MAX // 2
             content = [self._cluster, rules if fits else None]
             if read_small(self._path, self._disk) != content:

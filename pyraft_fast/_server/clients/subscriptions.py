@@ -4,6 +4,9 @@ Like a read, a subscription starts once this node has applied every acknowledged
 therefore never get old messages from a replay. Messages are written only between whole replies.
 
 RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a subscriber may send.
+
+A subscription's *kind* is the prefix of its command: "" (NAMED), "p" (PATTERN) or "s" (SHARDED).
+`Channels` is the node's register of subscribers, and delivers the published messages.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ from pyraft_fast.protocol.replies import NO_REPLY, Push
 
 COMMANDS: Final = Commands("pubsub")
 UNSUBSCRIBES_PER_TURN: Final = 2000
-SUBSCRIPTION_BYTES: Final = 340  # what one takes beyond its name, here and in `Channels`
+SUBSCRIPTION_BYTES: Final = 340  # the memory of one beyond its name, here and in `Channels`
 SUBSCRIBING: Final = frozenset(f"{kind}subscribe" for kind in KINDS)
 ALLOWED: Final = SUBSCRIBING | {f"{kind}unsubscribe" for kind in KINDS} | {"quit", "reset"}
 
@@ -122,6 +125,8 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
 
     A program may publish on another connection right after it sends SUBSCRIBE. As in Redis, it
     receives that message.
+
+    `caught_up` is True, or the error of the round that the subscription has waited for.
     """
     channels = channels_of(connection)
     held = channels.held.pop(connection, [])
@@ -131,7 +136,8 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
         connection.cut()
         return
 
-    # Without a leader nothing is published, so a node that was current ignores CLUSTERDOWN.
+    # A node that has caught up before has no old messages left to replay. So it accepts a
+    # subscriber even if the round has failed for lack of a leader.
     error = connection.front.gate.unavailable()
     if not isinstance(caught_up, RaftException):
         channels.is_current = True
@@ -167,7 +173,8 @@ def _pipelined_subscriptions(connection: Connection) -> list[Words]:
             return False
         return front.gate.admit(caller, front.dispatch_table.find(words[0]), words) is None
 
-    # A denied subscription would pass the gate twice, and appear twice in ACL LOG.
+    # Restricted users get no such shortcut. A subscription that is denied here would go to the gate
+    # again from the dispatcher, and appear twice in ACL LOG.
     return [] if caller.is_restricted else connection.input.pop_held_while(is_subscription)
 
 
@@ -323,6 +330,7 @@ def update_mode(connection: Connection) -> None:
 def _out_of_place(name: str, words: Words) -> RaftException:
     """Redis' error for a command that a subscriber may not send."""
     ours = SPECS.get(name)
+    # Redis names a command with subcommands as in `config|get`. We tell those by their syntax.
     if ours is not None and ours.syntax.startswith(("subcommand", "[subcommand", "<")):
         name = "|".join(words[:2]).lower()[:128]
     text = (

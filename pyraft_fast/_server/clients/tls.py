@@ -19,7 +19,11 @@ from pyraft_fast.errors import fatal_errors
 
 
 class SecuredStream(Tunnel):
-    """The transport of a TLS client. It creates the `Dispatcher` after the handshake."""
+    """The transport of a TLS client. It creates the `Dispatcher` after the handshake.
+
+    `buffer` receives encrypted bytes, `handshakes` limits the unfinished handshakes, and `failed`
+    hears of one that fails. `Tunnel` calls `_begin` after the handshake, and `_deliver` on input.
+    """
 
     _above: Dispatcher
 
@@ -50,7 +54,7 @@ class SecuredStream(Tunnel):
         size, count, is_full = 0, 1, True
         while self._is_reading and (is_full or self._incoming.pending):
             buffer = parser.get_buffer()
-            count = self._read(buffer)
+            count = self._read(buffer)  # -1 after an error, or if a record is incomplete
             if count <= 0:
                 break
             is_full = count == len(buffer)

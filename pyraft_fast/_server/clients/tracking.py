@@ -56,10 +56,10 @@ class TrackedClient:
         self.connection = connection
         self.tracking = tracking
         self.modes: frozenset[str] = frozenset()
-        self.redirect = 0  # id of the connection that gets its invalidations
+        self.redirect = 0  # the id of the connection that gets its invalidations; 0: its own
         self.prefixes: dict[str, None] = {}
         self.caching = False  # CLIENT CACHING applies to the next command
-        self.is_broken = False  # the other connection is gone
+        self.is_broken = False  # True once the `redirect` connection is found to be gone
         self.read_in_transaction = False  # its last read was part of a transaction
         self.dispatch_table: DispatchTable = connection.front.dispatch_table
         # The connection's cache of commands. It stays empty, so that every command calls `find`.
@@ -73,6 +73,8 @@ class TrackedClient:
     def find(self, name: str, target: int = 0) -> BoundCommand | None:
         """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
         command = self.dispatch_table.find(name, target)
+        # CLIENT CACHING inverts the default: OPTIN tracks only after it, and OPTOUT only without
+        # it.
         is_tracked = self.caching if OPTIN in self.modes else not self.caching
         if command is None or not command.read or not is_tracked or BCAST in self.modes:
             return command
@@ -99,6 +101,7 @@ class TrackedClient:
 
     def invalidate(self, keys: Sequence[Hashable] | None) -> None:
         """Invalidate `keys`, or everything if it is None."""
+        # RESP2 has no push messages, so such a client hears only through a subscribed connection.
         if not self.redirect:
             if self.connection.proto == 3:
                 self._send(PubSubMessage("invalidate", keys))
@@ -139,7 +142,7 @@ class TrackingTable(Requester):
         # Connection ids by key. Ids of closed connections are skipped.
         self._readers: OrderedDict[Any, dict[int, None]] = OrderedDict()
         self._by_id: dict[int, TrackedClient] = {}
-        self._size = 0
+        self._size = 0  # the estimated bytes of `_readers`
         self._broadcast: dict[str, dict[TrackedClient, None]] = {}  # by prefix
 
     def count_keys(self) -> int:
@@ -154,7 +157,7 @@ class TrackingTable(Requester):
             connection.dispatch_table = client
             self.clients[connection] = client
             self._by_id[connection.id] = client
-            connection.enter(connection.target)
+            connection.enter(connection.target)  # switch to the new table's cache of commands
             if len(self.clients) == 1:
                 self._switched()
         client.modes, client.redirect, client.is_broken = modes, redirect, False
@@ -185,6 +188,7 @@ class TrackingTable(Requester):
 
     def record(self, client: TrackedClient, keys: list[Any]) -> None:
         """Record that a client has read these keys."""
+        # A tracking client's transaction is never pipelined, so it blocks its connection.
         client.read_in_transaction = client.connection.blocked
         for key in keys:
             readers = self._readers.setdefault(key, {})

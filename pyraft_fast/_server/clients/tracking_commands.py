@@ -1,6 +1,10 @@
 """The subcommands of CLIENT that control client-side caching, with the messages of Redis 7.
 
 This module parses and checks their options. `tracking` records reads and sends invalidations.
+
+With BCAST, a client hears of all keys with its prefixes, and otherwise of those that it has read.
+OPTIN tracks only the command after CLIENT CACHING YES, and OPTOUT all but the one after CLIENT
+CACHING NO. NOLOOP leaves out the client's own changes. `find` returns None while tracking is off.
 """
 
 from __future__ import annotations
@@ -118,7 +122,7 @@ def client_caching(connection: Connection, words: Words) -> Status:
             f"CLIENT CACHING {answer} is only valid when tracking is enabled in {mode.upper()} "
             "mode."
         )
-    client.caching = True
+    client.caching = True  # for NO too: the next command is the exception to the mode
     return Status("OK")
 
 
@@ -140,6 +144,6 @@ def client_trackinginfo(connection: Connection, words: Words) -> Map:
 
 
 def client_getredir(connection: Connection, words: Words) -> int:
-    """CLIENT GETREDIR: the id that gets the invalidations, or 0 without redirection."""
+    """CLIENT GETREDIR: the id that gets the invalidations; 0 if none, -1 without tracking."""
     client = find(connection)
     return -1 if client is None else client.redirect

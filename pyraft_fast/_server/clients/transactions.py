@@ -55,8 +55,8 @@ from pyraft_fast.protocol.replies import Status
 
 SELECT: Final = "select"
 QUEUED: Final = encoded_reply(bytearray(b"+QUEUED\r\n"))
-REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
-# Of transactions that only read; their commands are counted instead.
+REDIRECTIONS: Final = (Moved, ClusterDown)  # the errors for a slot that this group does not serve
+# The statistics of an EXEC that only reads. Nobody shows them, as its commands count by themselves.
 UNREPORTED: Final = CommandStats()
 
 
@@ -69,12 +69,12 @@ class Transaction(Requester):
     def __init__(self, connection: Connection) -> None:
         self._init_requester()
         self.connection = connection
-        self._front = self.connection.front  # the field has a C type, and the argument does not
+        self._front = self.connection.front  # faster through the typed field, when compiled
         self.read_mode = self.connection.read_mode
         self.target = self.connection.target  # of the database that the next command works in
 
         self.commands: list[tuple[BoundCommand, list[str]]] = []
-        self._priced = 0  # how many of them do work that depends on the data
+        self._priced = 0  # how many of them have a `price`, which estimates their work
         self._has_data_commands_only = True
         self.has_writes = False
         # Set by EXEC if the connection is to queue it as a read of its own; see `exec_words`.
@@ -87,7 +87,7 @@ class Transaction(Requester):
         self._is_read = False  # all of it is one read, which returns the whole reply
         self._is_pipelined = False  # the client's later commands do not wait for it
         self._is_awaited = False  # the connection is blocked until EXEC is answered
-        self._watch: Watch | None = None  # that must be intact
+        self._watch: Watch | None = None  # its id, if it is logged as one conditional command
         self.slot: int | None = None  # of its keys, if there are several groups
         self._all_have_keys = False
         self.connection.caller.is_queueing = True
@@ -126,7 +126,8 @@ class Transaction(Requester):
         for word in words:
             size += len(word) if type(word) is str else _size_of(word)
         self._text_bytes += size
-        nbytes = self.nbytes + size + WORD_BYTES * (len(words) + 2)  # the list and the pair too
+        # The list of words and the (command, words) pair each count as one more word.
+        nbytes = self.nbytes + size + WORD_BYTES * (len(words) + 2)
         if self._text_bytes > COMMAND_BYTES_MAX or nbytes > bounds.transaction_memory_bytes_max:
             raise CommandError(
                 f"a transaction has at most {COMMAND_BYTES_MAX:,} bytes, and takes at most "
@@ -204,7 +205,7 @@ class Transaction(Requester):
         else:
             self._is_read = True
             front.reader.read(self, _exec_command(1), exec_words(self))
-            if not self.waiting:
+            if not self.waiting:  # it needed no round, and has run already
                 connection.reply(self._reply())
                 return True
             connection.expect(1)
@@ -279,6 +280,8 @@ class Transaction(Requester):
             except CrossSlot as error:
                 return error
 
+        # Nothing else runs on any node during a transaction, so its work is limited. A single
+        # costly command is allowed, since it would be outside a transaction too.
         if self._priced > 1 and _steps_of(self.commands, front.host) > TRANSACTION_STEPS_MAX:
             return ExecAbort(
                 "Transaction discarded because of: its commands would hold up the cluster for too "
@@ -305,7 +308,7 @@ class Transaction(Requester):
     def _keep(self, value: object, source: object) -> None:
         """Add an answer to the reply of EXEC, or keep it as the whole reply."""
         if self._watch is not None:
-            if not isinstance(value, list):  # else the answers are in `out`
+            if not isinstance(value, list):  # a list means that it ran, and has filled `out`
                 self._override = value
         elif self._is_read:
             self._override = value
@@ -318,7 +321,9 @@ class Transaction(Requester):
         """Encode a command's answer, or an error if the reply gets too large."""
         begin = len(self.out)
         proto = self.connection.proto
-        if issubclass(type(value), Wait):  # a third of the cost of an `isinstance` that fails
+        # A blocking command that found nothing cannot wait here, and answers as if it had timed
+        # out. This test takes a third of the time of an `isinstance` that fails.
+        if issubclass(type(value), Wait):
             value = value.at_once
         encode_into(self.out, value, proto, command)
         if len(self.out) > bounds.reply_bytes_max:
@@ -399,6 +404,7 @@ def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:
     if spec.is_built_in and len(words) > 1:
         if chosen is spec:
             raise subcommand_error(spec.name, words[1])
+        # Redis' arity is the exact number of words, or if it is negative, the least number.
         if len(words) < abs(chosen.arity) or 0 < chosen.arity < len(words):
             raise arity_error(chosen.name)
 
@@ -414,7 +420,9 @@ def _at_once(value: object) -> object:
 def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int:
     """Estimate the work of commands on the present data, in the steps of a script's budget.
 
-    Paged and geo commands are left out. Without their replies, their estimates are far too high.
+    A *step* is the unit in which scripts are charged for work. A price may use the command's reply,
+    which does not exist yet. Without it, those of geo commands and of commands that return pages,
+    such as SCAN, are far too high, so they are left out.
     """
     steps = 0
     for command, words in commands:

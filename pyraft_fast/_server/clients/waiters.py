@@ -3,7 +3,7 @@
 A caller joins the queue of each key that it named. When an entry touches the key, waiting commands
 run again. Commands that consume elements are woken oldest first, one per element; all others are
 woken together. A caller that finds nothing keeps its place. Waiting needs no log entry and no
-polling: only an attempt that finds something goes through the log.
+polling: only an attempt that is expected to take something goes through the log.
 
 If a caller disconnects while an element is being taken for it, the element is put back. A caller
 in this process that stops waiting may ask again (see `Future`), so its waiter is only set aside.
@@ -16,6 +16,11 @@ Each run of the command is an *attempt*. A handler that finds nothing returns a 
 
 Unlike in Redis, time passes during attempt 2. A client of another node may take x first, or A may
 time out or disconnect. `Waits._tried` deals with those cases.
+
+A `Wait` has the `keys`, the timeout in `seconds`, and the answer on a timeout (`otherwise`).
+`takes` says that the command consumes elements, and callers with the same `share` compete for them.
+`room` counts the callers that a key can satisfy. `words` replaces the command for later attempts,
+and `revise` adapts it to the data before each one.
 """
 
 from __future__ import annotations
@@ -59,7 +64,13 @@ NOT_DISMISSED: Final = object()
 
 
 class Waiter(ParkedReply):
-    """A blocked caller, and the future of its answer."""
+    """A blocked caller, and the future of its answer.
+
+    From `Future` it has its words (`cmd`), its target (`worker_offset`) and `is_paused`. That is
+    True while a Python caller has stopped waiting, as after a timeout of its own, but may ask
+    again. `Future` calls `_pause_changed` when that changes, and `_put_back` if nobody wants the
+    answer.
+    """
 
     __slots__ = (
         "__weakref__",
@@ -90,13 +101,13 @@ class Waiter(ParkedReply):
         self.keys: tuple[Any, ...] = ()
         self.otherwise: Any = None
         self.wait: Wait | None = None  # returned by its command when it found nothing
-        self.is_trying = False
+        self.is_trying = False  # an attempt is in flight
         self.last_answer: object = NOT_DISMISSED  # from `dismiss`, if the attempt finds nothing
         self.has_missed = False  # a key was touched during the attempt
         self.has_resumed = False  # its caller polls, and so will come for the answer
-        self.is_for_connection = False
+        self.is_for_connection = False  # the answer goes to a socket, and may stay raw
         self.is_built_in = False  # its `wait` runs none of the program's code
-        self.outlasts_outages = False
+        self.outlasts_outages = False  # it waits even if its first attempt gets CLUSTERDOWN
         self.timer: asyncio.TimerHandle | None = None
 
     def words(self) -> list[Any]:
@@ -161,7 +172,9 @@ class WaiterCall(Call):
         if isinstance(value, Wait):
             self.waiter.waits.park(self.waiter, value)
         if self.waiter.is_for_connection and has_raw(value):
-            self.value = value  # a copy would decode it, and such a reply is no stored container
+            # The usual copy would decode the raw strings. It is not needed, because a reply with
+            # those is never a container that the data still hold.
+            self.value = value
         else:
             super().deliver(value, source)
 
@@ -224,8 +237,10 @@ class Waits:
             self._starts += 1
             waiter = self._new.popleft()
 
-            # Try the command on the local data. If it finds nothing, its score stays high enough
-            # for the first attempt to run as a no-op, without a log entry.
+            # Try the command on the local data. We set the lowest score at which a write is treated
+            # as a no-op. If the sample finds nothing, the score holds, and the first attempt needs
+            # no log entry. If it finds an element, the score drops, and the attempt goes straight
+            # to the log.
             waiter.command.noop_score = NOOP_SCORE_MIN
             self._front.reader.sample_noop(waiter.command, waiter.words())
             self._try(waiter)
@@ -237,7 +252,8 @@ class Waits:
     def _words(self, waiter: Waiter) -> Any:
         """The words of the next attempt; None if there is nothing to try."""
         revise = None if waiter.wait is None else waiter.wait.revise
-        # A program's handler may pass on the `Wait` of one of ours, but has words of its own.
+        # `revise` understands only the words of the built-in command that made the `Wait`. A
+        # program's handler may return such a `Wait` too, but its words are different.
         is_ours = waiter.command.spec.source is Source.BUILT_IN
         if revise is None or self._front.gate.loading or not is_ours:
             return waiter.words()
@@ -272,7 +288,7 @@ class Waits:
             try:
                 self._tried(attempt, done.value)
             except Exception as error:  # a future would only log it, and the caller wait for ever
-                self.loop.call_soon(fail, error, None, words)
+                self.loop.call_soon(fail, error, None, words)  # raises it, which halts the node
 
         attempt.future.add_serving_callback(tried)
         self._front.calls.resume(attempt, waiter.command)
@@ -501,12 +517,14 @@ class Waits:
 
 
 def _group_of(wait: Wait) -> tuple[Any] | None:
+    """The key of a waiter's queue. The tuple tells a `share` of None from the readers' None."""
     return (wait.share,) if wait.takes else None
 
 
 def _capacity(waiter: Waiter, key: Hashable, data: Keyspace) -> int:
     """Return how many callers like `waiter` the key's present value can satisfy."""
-    value = data.live(key) if waiter.is_built_in else data.get(key)  # `get` decodes raw texts
+    # The program's `room` must not see raw strings, which `get` decodes and `live` does not.
+    value = data.live(key) if waiter.is_built_in else data.get(key)
     try:
         return 0 if waiter.wait is None else int(waiter.wait.room(key, value))
     except BaseException:  # `room` may be the program's code; a needless attempt does no harm

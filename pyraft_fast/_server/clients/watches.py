@@ -68,6 +68,7 @@ class ClientWatches:
         # that has been broken in between.
         number = database_of(client.target)
         is_new = number not in known.databases
+        # The database follows, unless it is 0.
         words = [WATCH, list(known.watch), keys, is_new]
         if number:
             words.append(number)
@@ -76,6 +77,7 @@ class ClientWatches:
         self.by_client[client] = WatchEntry(known.watch, nbytes, databases)
 
     def _new(self) -> WatchEntry:
+        """A watch with a new id, and no bytes or databases yet. Our session makes the id unique."""
         self._number += 1
         watch = Watch(self._shard.applier.incarnation, self._front.proposer.start, self._number)
         return WatchEntry(watch, 0, ())
@@ -158,6 +160,7 @@ class ClientWatches:
         # write gets its own.
         store, applier = node.store, self._shard.applier
         store.tracker.digest.end(EXEC, store.data, store.deadlines)
+        # A write's position is that of the EXEC in its entry, with its own number in the high bits.
         place = applier.position
         if transaction is None:
             for number, write in enumerate(writes, 1):
@@ -172,7 +175,7 @@ class ClientWatches:
                 number, write = next(left)
                 answer = self._run(write, place | number << INSIDE_BITS)
             else:
-                applier.position = place | PIGGYBACKED
+                applier.position = place | PIGGYBACKED  # marks a read on this node alone
                 answer = command.perform(node, asked)
             transaction.encode(answer, command)
         return []

@@ -9,6 +9,8 @@ The window is measured in bytes. A command counts as its size in the log plus a 
 
 The program's code may be slow, so its weight is high. That matters mostly at the start: each answer
 returns its command's weight as *credit*, which widens the window and decays over time.
+
+Without credit, the window is `window_bytes_min`: room for 32 commands of the program's weight.
 """
 
 from __future__ import annotations
@@ -53,7 +55,8 @@ class Window:
         if self._flight_bytes < bounds.window_bytes_min + self._credit_bytes:
             return False
 
-        # In an outage, each window of a long pipeline would otherwise wait for its own timeout.
+        # In an outage we let all commands through, so that they time out together. Otherwise each
+        # window of a long pipeline would wait for a timeout of its own.
         return not self._proposer.is_stuck()
 
     def _update(self, answered: int, waiting: int) -> None:
@@ -62,6 +65,7 @@ class Window:
         left_bytes = self._flight_bytes * waiting // (waiting + count) if waiting else 0
 
         now_ns = self._steady_ns()
+        # With exponential decay, the credit settles near the bytes that are answered in one period.
         decay = exp((self._updated_ns - now_ns) / 1e9 / self._proposer.flow.period_seconds())
         self._credit_bytes = int((self._credit_bytes + self._flight_bytes - left_bytes) * decay)
         self._flight_bytes, self._answered, self._updated_ns = left_bytes, answered, now_ns

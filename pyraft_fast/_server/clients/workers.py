@@ -4,6 +4,11 @@ A server such as gunicorn runs the program in several processes, but only one pr
 node. The others send their calls over a Unix socket, and each becomes a `Call` like those of this
 process. Calls are numbered, so answers may return in any order. `_calling.worker_frames` defines
 the messages.
+
+A request is `[kind, number, envelope, words, option]`, where the kind CALL means a machine's call,
+or `[INTEREST, number, is_paused, is_abandoned]`. An answer is `[kind, number, value]`. PLAIN has a
+machine's answer, OBJECTS any other with its Python types, and RESP one that cannot be packed.
+LEAVING is an ERROR which tells the worker to retry once another process runs the node.
 """
 
 from __future__ import annotations
@@ -51,7 +56,7 @@ from pyraft_fast.protocol._plain import pack_plain
 from pyraft_fast.protocol.replies import as_bypass
 from pyraft_fast.read_level import parse_level
 
-NO_FUTURE: Final = Future()
+NO_FUTURE: Final = Future()  # a shared placeholder, which is never completed
 _level_of = lru_cache(maxsize=64)(parse_level)
 
 
@@ -59,7 +64,7 @@ class RemoteInterest(Future):
     """Mirrors the future on which a worker waits for a blocked command.
 
     The worker sends INTEREST when its caller stops waiting, comes back or cancels. We pass that on
-    to the command, so that it takes no job for a caller that is gone.
+    to the command, so that it pops no element for a caller that is gone.
     """
 
     __slots__ = ()
@@ -101,7 +106,7 @@ class WorkerCall(Call):
         if isinstance(value, RaftException) and not isinstance(value, HandlerError):
             try:
                 future.get(0)
-            except RaftException as raised:  # only this copy has the command's traceback
+            except RaftException as raised:  # unlike `value`, it has the command's traceback
                 value = raised
         self.worker.reply_from_any_thread(self, value)
 
@@ -172,6 +177,8 @@ class WorkerConnection(Requester):
             return
         front = self._front
         # If no other sender was heard in between, none is likely to share the batch or the round.
+        # So we send those right away: `take_turn` returns True if calling `end_turn` is up to us.
+        # A *delegated* proposer is on loan to the program's threads, and we leave it there.
         is_alone = front.hear(-self.fd)  # the ids of clients are positive
         sends = is_alone and not front.proposer.is_delegated and front.proposer.take_turn()
         asks = is_alone and front.read_queue.take_turn()
@@ -235,6 +242,7 @@ class WorkerConnection(Requester):
         """Build the message for an answer. A value that cannot be packed is sent in RESP."""
         if type(value) is PackedAnswer and call.is_typed:
             return answer_message(call.number, value)
+        # The worker expects a Python value, so other encoded answers are decoded first.
         if type(value) is RawReply:
             value = decode_answer(as_bypass(value))
         elif type(value) is PackedAnswer:

@@ -10,6 +10,11 @@ who is listening for changes. Working that out for every call would be slow, so 
     command_stats   counts and times the calls
     interfaces      the blocked clients, which belong to a later layer
 
+A blocking command such as BLPOP has two `BoundCommand`s. Clients find the outer one, which only
+makes them wait. Its `whole` is the real read or write, which runs once for each attempt to find
+something. Any other command is its own `whole`. A command with a `refusal` is a stand-in that only
+answers with that error, for example because some nodes lack the handler.
+
 Writes wait for the log, and reads for a *round*, in which the leader confirms its commit index. The
 two finish at different times, yet a sender must get its replies in the order of its commands:
 

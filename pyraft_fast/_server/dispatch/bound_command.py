@@ -36,7 +36,7 @@ def fail(error: Exception, node: object, words: Words) -> None:
 class BoundCommand(Signature):
     """A command that is bound to one node and one database.
 
-    It takes from `least` to `most` words. `target` is the number of its handler table and database.
+    The base class has the fields that the gate reads, such as the `least` and `most` words.
     At most one of three flags is set, and with none it runs at once on this node:
 
         write         it goes through the log
@@ -55,14 +55,14 @@ class BoundCommand(Signature):
     ) -> None:
         Signature.__init__(self, name, least, most)
         self.function = function
-        self.failures = failures
+        self.failures = failures  # exceptions by command name, shared by the whole node
         # `DispatchTable` shares it among commands of the same name.
         self.stats = stats or CommandStats()
         self.target = 0
         self.connection = False
         self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
-        self.is_built_in = False  # set for the log: it runs none of the program's code
+        self.is_built_in = False  # True for a logged command that runs only our own code
 
         # A *no-op* is a write that would change nothing, such as SETNX of an existing key. This
         # function returns its answer without the log, or NotImplemented. `reads.reader` keeps the
@@ -70,8 +70,8 @@ class BoundCommand(Signature):
         self.noop: Callable[[Any, Any], Any] | None = None
         self.noop_if: Callable[[Any], bool] | None = None  # which calls may be no-ops, if not all
         self.noop_least = 0  # calls with fewer words never are
-        self.noop_score = 0
-        self.noop_rest = 0
+        self.noop_score = 0  # rises with each no-op, and falls with each real write
+        self.noop_rest = 0  # the calls to let pass before `noop` is sampled again
 
         # This estimates the size of the reply, for writes with at least `estimate_least` words.
         self.estimate_reply: Callable[[Any, Any], int] | None = None
@@ -84,9 +84,9 @@ class BoundCommand(Signature):
         self.whole = self
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
 
-        self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
+        self.is_long: Callable[[Any], bool] | None = None  # which reads take several turns
         self.has_subcommands = False
-        self.has_price = False
+        self.has_price = False  # True if its spec can estimate its work from the data
         # For RAFT.ONCE, it finds the wrapped command by its name.
         self.find_inner: Callable[[object], BoundCommand | None] | None = None
 
@@ -105,6 +105,7 @@ class BoundCommand(Signature):
         if self.find_inner is None or not is_wrapped(words):
             return self.stats
         inner = self.find_inner(inner_name(words))
+        # An unknown name or a read is no valid content, and counts against RAFT.ONCE itself.
         if inner is None or not (inner.whole.write or inner.refusal is not None):
             return self.stats
         return inner.whole.stats
@@ -124,7 +125,7 @@ class BoundCommand(Signature):
         return self.as_read(partial(fail, error))
 
     def perform(self, subject: object, words: Words) -> object:
-        """Run the handler; its exceptions become error values."""
+        """Run the handler on `subject`, the node or a connection. Exceptions become errors."""
         try:
             value = self.function(subject, words)
             if value is None:
@@ -141,13 +142,16 @@ class BoundCommand(Signature):
 
         Only a command's first failure is logged. An exception of the program's own classes, such as
         `OutOfStock`, is an intended answer, and is neither logged nor added to `failures`.
-        `TimerDriver` logs the failure of a timer, since it knows the name of the write.
+        With `is_timer`, the command has run a write that a machine had scheduled. `TimerDriver`
+        logs that failure instead, since it knows the name of the write.
         """
         failures = self.failures
         if not is_own_exception(error):
             failures[self.name] = failures.get(self.name, 0) + 1
             if failures[self.name] == 1 and not is_timer:
                 logger.warning("handler %r failed", self.name, exc_info=error)
+        # A handler's changes stay when it raises. Its wrapper then marks the exception, so that the
+        # caller's error can say so.
         has_changes = vars(error).pop(HAS_KEPT_CHANGES, False)
         failure = failure_of_handler(self.name, error, has_changes)
         self.stats.fail(failure)

@@ -1,8 +1,8 @@
 """Counts commands, times their handlers, and detects slow ones.
 
-Reading the clock is expensive next to a short handler. So we time the first runs of each command
+Reading the clock is expensive next to a short handler. So we time a command's first 64 runs
 exactly, and then every 64th, with a weight of 64. Other runs use the kernel's coarse clock, which
-is good to a few milliseconds. If the slow threshold is lower than that, every run is timed.
+is good to a few milliseconds. If SLOWLOG's or LATENCY's threshold is lower, every run is timed.
 
 A run that the coarse clock shows to be long is always recorded, and stands only for itself.
 Otherwise the sum for a command of 0.2 s would stand still for 63 runs, and then jump by 12.8 s.
@@ -19,8 +19,8 @@ from pyraft_fast.errors import RaftException, text_of
 
 ALL_TIMED: Final = 64  # the first runs of a command
 ONE_IN: Final = 64  # the sampling rate after those
-NEVER_NS: Final = 1 << 62
-TICK_NS: Final = 10_000_000  # the longest kernel tick
+NEVER_NS: Final = 1 << 62  # a threshold that no run reaches
+TICK_NS: Final = 10_000_000  # the longest step of the coarse clock, `tick_ns`
 CODES_MAX: Final = 128  # distinct error codes; programs can invent their own
 ERROR_LENGTH_MAX: Final = 300
 STEPS: Final = 4  # buckets per power of two
@@ -44,7 +44,7 @@ class Times:
         power = 0
         while took_ns >> power >= 8:
             power += 1
-        which = power * 4 + max(took_ns >> power, 4)  # its first three bits
+        which = power * 4 + max(took_ns >> power, 4)  # the three bits are 4 to 7
         self.counts[which] = self.counts.get(which, 0) + weight
         self.count += weight
         self.sum_ns += took_ns * weight
@@ -55,12 +55,13 @@ class Times:
         found = []
         for which, count in sorted(self.counts.copy().items()):
             total += count
+            # This inverts `add`. Bucket 20 has power 4 and step 0, so it ends at 5 << 4 = 80 ns.
             power, step = divmod(which - STEPS, STEPS)
             found.append(((step + STEPS + 1) << power, total))
         return found
 
     def share_ns(self, share: float) -> int:
-        """Return a quantile, or 0 if there are no samples."""
+        """Return a quantile, such as the median for 0.5, or 0 if there are no samples."""
         ends = self.ends()
         return next((end for end, total in ends if total >= share * ends[-1][1]), 0)
 
@@ -113,7 +114,7 @@ class Stopwatch:
         self.slow_ns = NEVER_NS
         self.on_slow: Slow | None = None
         self.is_exact = False  # every run is timed
-        self.since = 0  # the last tick that was seen
+        self.since = 0  # the coarse time at `start`, or when the previous handler ended
 
     def report(self, slow_ns: int, on_slow: Slow) -> None:
         """Call `on_slow(took_ns, words, requester)` for each run of at least `slow_ns`."""
@@ -152,7 +153,7 @@ class Stopwatch:
         """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now
-        is_long = took > TICK_NS
+        is_long = took > TICK_NS  # a single tick can fall into the shortest run
 
         if began:
             took = monotonic_ns() - began

@@ -45,14 +45,18 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         ):
             return command.whole, inner_command(words)
         name = str(inner_name(words)).lower()
-        if command is None and name not in SPECS:  # ours would be a connection command
+        # `find_at` does not see connection commands such as AUTH, but SPECS has all built-in names.
+        # Those must be refused as non-writes, and not reported as unknown.
+        if command is None and name not in SPECS:
             return None, inner_command(words)
         raise not_wrappable(name)
 
     def inside(words: Words) -> BoundCommand:
+        """The inner command, or a stand-in without any properties if it is unknown."""
         return dispatch_table.find_at(target, inner_name(words)) or _like(whole, whole.function)
 
     def may_wait(words: Words) -> bool:
+        """Whether the inner command is a blocking one, and blocks with these arguments."""
         command = inside(words)
         return (
             command is not command.whole
@@ -63,21 +67,29 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         return dispatch_table.waits.begin(waiting, words, target)
 
     def noop_reply(node: Context, words: Words) -> object:
-        """Answer without the log if the wrapped command would only wait."""
+        """Return the answer of an attempt that would change nothing, or else NotImplemented.
+
+        That is usually a `Wait`, which names the keys to wait for. `again` adapts it to the
+        envelope, whose deadline has to outlast the wait.
+        """
         noop = inside(words).whole.noop
         once = node.store.databases.once
+        # If the session has used this number already, the call is a retry. It must get the stored
+        # answer, whatever the data hold now, so it goes through the log.
         if noop is None or once.find(once.parse(words)) is not None:
             return NotImplemented
         answer = noop(node, inner_command(words))
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
 
     def estimate_reply(node: object, words: Words) -> int:
+        """The expected bytes of the reply. Calls below `estimate_least` words count as 0."""
         command = inside(words).whole
         if command.estimate_reply is None or inner_length(words) < command.estimate_least:
             return 0
         return command.estimate_reply(node, inner_command(words))
 
     def add_hash(words: list[Any]) -> None:
+        """Add a hash of the write, which tells a retry from another write with the same number."""
         store.databases.once.add_hash(words)
 
     # `whole` runs the calls that cannot block.
@@ -86,7 +98,8 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
     whole.unwrap = unwrap
     whole.find_inner = partial(dispatch_table.find_at, target)
     whole.prepare = add_hash
-    whole.runs_program = True  # most of the writes that it carries do
+    # Most wrapped writes run the program's code, so flow control treats all as possibly slow.
+    whole.runs_program = True
 
     # `waiting` runs each attempt of a call that can.
     waiting = _like(whole, whole.function)

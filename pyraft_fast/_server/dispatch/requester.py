@@ -23,9 +23,10 @@ from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast.errors import RaftException
 
-EVER: Final = float("-inf")
+EVER: Final = float("-inf")  # earlier than any time
 Reads: TypeAlias = "Queue[tuple[Any, BoundCommand, Any]]"  # (group, command, words)
-NO_READS: Final[Reads] = Queue()  # most calls and transactions never need a queue
+# This shared queue always stays empty. Most calls and transactions never need one of their own.
+NO_READS: Final[Reads] = Queue()
 
 
 class Requester:
@@ -38,14 +39,17 @@ class Requester:
         """Set the fields. Compiled subclasses can call this far more cheaply than `__init__`."""
         self.waiting = 0  # commands without an answer
         self.reads: Reads = NO_READS  # the newest of them, which wait for a round
-        self.queued_count = 0  # the commands that `reads` stand for
+        self.queued_count = 0  # the commands in `reads`, where one item may be a transaction
         self.noop_writes = 0  # the writes among `reads`, which are expected to change nothing
-        self.batch_serial = -1  # of the batch that has its newest write
+        self.batch_serial = -1  # the proposer's number for the batch with its newest write
         self.piggybacks = 0  # its reads in that batch
         self.needs_flush = False  # it is in the list of senders to flush
-        self.counts_from = EVER  # until this loop time it waited for its client, not the cluster
+        # A queued command that moves into a batch is timed from this loop time at the earliest.
+        # Before it, the command was waiting for its client to read, which is not the cluster's
+        # fault.
+        self.counts_from = EVER
         self.read_mode: Any = None  # its read level
-        self.out = bytearray()
+        self.out = bytearray()  # encoded replies that have not been sent yet
         self.writing_paused = False  # its client must read before more is produced
 
     def expect(self, count: int) -> None:

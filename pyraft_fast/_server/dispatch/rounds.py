@@ -24,6 +24,9 @@ class ReadGroup:
 
     The reads themselves are queued in their `requesters`. `context` is the number of the request,
     `asked_ns` the local time before it was sent, and `clock_ms` the cluster's time in the reply.
+
+    `level` names the read level, `count` is the number of reads for statistics, and `deadline` is
+    the loop time at which they time out, or 0 before the first has joined.
     """
 
     level: str
@@ -46,7 +49,7 @@ class ReadGroup:
 
 
 def read_group(level: str, confirmed: bool = False) -> ReadGroup:
-    """A group without reads."""
+    """A group without reads. In compiled code, this is cheaper than a constructor."""
     group = ReadGroup.__new__(ReadGroup)
     group.level = level
     group.confirmed = confirmed
@@ -66,10 +69,11 @@ class Barrier(Requester):
     def __init__(self, rounds: Rounds) -> None:
         super().__init__()
         self.future = Future(("catch up",))
+        # Only requesters with a queued read are woken, so we queue a dummy that never runs.
         self.queue_read(rounds.join(self), BoundCommand("catch up", fail, 0, 0, {}), ())
 
     def proceed(self) -> None:
-        error = self.reads.at(0)[0].error
+        error = self.reads.at(0)[0].error  # a queued read is (group, command, words)
         self.future.set(True if error is None else error)
 
     def drop_replies(self, error: RaftException) -> None:
@@ -77,7 +81,7 @@ class Barrier(Requester):
 
 
 class Rounds:
-    """The rounds of one kind. The reads of one turn share the group `open`."""
+    """The rounds of one read level. The reads of one turn share the group `open`."""
 
     def __init__(self, name: str, begin: Callable[[ReadGroup], None]) -> None:
         self.open = read_group(name)
@@ -90,7 +94,7 @@ class Rounds:
         if not requesters:
             self._begin(group)
             requesters.append(requester)
-        elif requesters[-1] is not requester:
+        elif requesters[-1] is not requester:  # a duplicate further back does no harm
             requesters.append(requester)
         group.count += 1
         return group

@@ -11,6 +11,12 @@ Either way the handler gets only the wrappers that it needs now: for its databas
 a sharded cluster, for keyspace events, and for the checks on a program's code. When any of that
 changes, all caches are cleared. They are keyed by the name as typed, which saves a `lower()` per
 command.
+
+`Versions` knows the agreement, and which commands the other nodes have. A spec is `logged` if it is
+a write, and `local` if it runs at once on this node. `is_wrapper` marks a program's handler that
+wraps a built-in one, and `follows_select` a command that works in its client's database. A *data
+handler* is a program's read or write. With several groups, it is *confined*: it may use only keys
+in the slot of its arguments.
 """
 
 from __future__ import annotations
@@ -66,7 +72,7 @@ from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.worker.worker import Worker
 
-SPELLINGS_MAX: Final = 4096
+SPELLINGS_MAX: Final = 4096  # per cache, since clients can mix upper and lower case at will
 
 CommandT = TypeVar("CommandT")
 NameT = TypeVar("NameT")
@@ -121,12 +127,13 @@ class DispatchTable:
         self._known_by_database: dict[int, dict[str, BoundCommand]] = {}
         self._logged_by_target: dict[tuple[int, str], BoundCommand] = {}
 
-        self._watched: dict[int, Worker] = {}
+        self._watched: dict[int, Worker] = {}  # the tables whose changes we hear of, by offset
         self.version = 0  # grows with every change of a table
+        # It tells the parser and the log's decoder which words may stay raw.
         self.value_filter = ValueFilter(self._values_of, SYSTEM_TARGET, EXEC)
         self.router = Router(host.store, host.command_gate, self._changed)
         host.store.agreed = self.agreed
-        host.store.changes.on_switch = self._changed
+        host.store.changes.on_switch = self._changed  # an observer of changes has come or gone
         for worker_offset in host.worker_map:
             self._watch(worker_offset)
 
@@ -147,6 +154,7 @@ class DispatchTable:
         version = self.version
         low = name.lower()
         command = self._connection.get(low)
+        # A connection command wins over a program's handler of that name, unless it `gives_way`.
         if command is None or (command.spec.gives_way and self._is_replaced(low)):
             command = self.find_at(target, name)
         if command is not None and command.refusal is None:
@@ -185,7 +193,7 @@ class DispatchTable:
         worker = worker_of(target)
         spec = self._spec(worker, name)
         if spec is None:
-            error = self._versions.elsewhere(worker, name)
+            error = self._versions.elsewhere(worker, name)  # TRYAGAIN, if other nodes have it
             return None if error is None else self._refusing(name, error)
 
         # In a sharded cluster, the router has its own version of some built-in commands.
@@ -202,15 +210,16 @@ class DispatchTable:
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
                 spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
-        spec = as_bound_at(spec, self._host.store.level)
+        spec = as_bound_at(spec, self._host.store.level)  # old levels treat wrappers as built in
         spec = confined_for_calls(self.router, spec, worker)
 
         if (refusal := self._group_refusal(spec)) is not None:
             return self._refusing(spec.name, refusal)
-        if target == NOWHERE and (spec.follows_select or not spec.local):
+        if target == NOWHERE and (spec.follows_select or not spec.local):  # see `nowhere`
             return self._refusing(name, nowhere())
 
-        # The client has selected another database, but this handler will work in database 0.
+        # The client has selected another database, but this handler will work in database 0. We
+        # warn of that, unless its author has stated which database it should use.
         is_unstated = spec.source is Source.HANDLER and spec.in_callers_database is None
         if is_unstated and not spec.is_wrapper and target != NOWHERE and database_of(target):
             self._host.store.databases.warnings.warn(spec.name, OTHER_DATABASE, database_of(target))
@@ -220,7 +229,11 @@ class DispatchTable:
         return command
 
     def _group_refusal(self, spec: CommandSpec) -> RaftException | None:
-        """The error for a program's write that a sharded cluster cannot run, or None if it can."""
+        """The error for a program's write that a sharded cluster cannot run, or None if it can.
+
+        The write must declare its keys, which choose its group. And the level must be high enough
+        for the agreement to record where those keys are.
+        """
         if self.router.state is None or not (spec.logged and is_data_handler(spec)):
             return None
         if spec.keys == NO_KEYS:
@@ -266,6 +279,8 @@ class DispatchTable:
 
         # Are its arguments valid, and do all nodes understand them?
         command.prepare = spec.prepare
+        # Some options need a higher level than their command. At LEVEL, the newest, all are
+        # allowed.
         if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
             command.prepare = partial(self._need_level, spec.name, spec.level_for)
             command.prepare_if = spec.level_for
@@ -290,7 +305,8 @@ class DispatchTable:
         spec = self._logged_spec(worker_of(target), name)
         if spec is None:
             return None
-        spec = as_replayed(spec, self._host.store.level, target, name)
+        spec = as_replayed(spec, self._host.store.level, target, name)  # as that level ran it
+        # A repair may have suspended a handler that made nodes differ. All nodes then refuse it.
         if spec.source is Source.HANDLER and (
             refusal := self._host.store.databases.repairs.refusal(spec.name)
         ):
@@ -303,7 +319,10 @@ class DispatchTable:
             spec.source is Source.BUILT_IN or spec.in_callers_database or spec.follows_select
         )
 
-        # A system command gets no observers. If it is an EXEC, the commands inside it have theirs.
+        # Observers report a write to keyspace events, clients' caches and eviction. A system
+        # command gets none: if it is an EXEC, the commands inside it have theirs. A handler that
+        # was logged for another database, but does not work in its caller's, also runs without
+        # them, in database 0.
         if target == SYSTEM_TARGET or (database_of(target) and not has_database):
             run = self._checked(shown, spec, spec.function)
             if is_data_handler(spec) and self._host.store.level >= GROUPED_HANDLERS:
@@ -320,6 +339,7 @@ class DispatchTable:
         command.target = target_of(database_of(target))
         command.is_built_in = spec.source is Source.BUILT_IN
         self._count(command, name.lower() if database_of(target) else shown)
+        # Other system commands, and those of further handler tables, are looked up each time.
         if database_of(target) or (target == SYSTEM_TARGET and name in (WATCH, EXEC)):
             self._cache(self._logged_by_target, (target, name), command, version)
         elif not target:
@@ -338,7 +358,7 @@ class DispatchTable:
     def _logged_spec(self, worker_offset: int, name: str) -> CommandSpec | None:
         """The meaning of a name at this point of the log."""
         spec = self._spec(worker_offset, name)
-        if self._versions.is_computed(worker_offset, name):  # it runs none of the program's code
+        if self._versions.is_computed(worker_offset, name):  # a machine's write, with its result
             shown = name.lower() if worker_offset else unpinned(name.lower())
             answer = self._answer_machine_write
             return CommandSpec(shown, answer, WRITE, source=Source.BUILT_IN, applied=answer)
@@ -381,7 +401,10 @@ class DispatchTable:
         return bool(self._versions.used)
 
     def used_anew(self) -> None:
-        """A snapshot begins: start recording which handler versions the log uses after it."""
+        """A snapshot begins: start recording which handler versions the log uses after it.
+
+        A use is recorded when a command is looked up, so the caches have to be emptied too.
+        """
         self._versions.used.clear()
         self.logged.clear()
         self._logged_by_target.clear()
@@ -434,7 +457,7 @@ class DispatchTable:
 
     def _writing(self, spec: CommandSpec, target: int) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
-        if spec.applied is not None:
+        if spec.applied is not None:  # this replacement for the log does its own checks
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function
@@ -449,7 +472,7 @@ class DispatchTable:
         return writing(function, store, spec.name)
 
     def _checked(self, name: str, spec: CommandSpec, run: Handler) -> Handler:
-        """Wrap `run`, which stands for a command, if nodes compare each of its outcomes."""
+        """Wrap `run` to record its outcome, unless the command is built in and runs no script."""
         outcome = self._host.store.outcome
         if not outcome.is_on or (spec.source is Source.BUILT_IN and spec.group != "scripting"):
             return run

@@ -46,7 +46,7 @@ from pyraft_fast.read_level import (
 RETRY_SECONDS: Final = 0.02
 NEVER_NS: Final = -(1 << 62)  # older than any maximum age
 NS_PER_MS: Final = 1_000_000
-TIMED_ONE_IN: Final = 8  # rounds; a power of two
+TIMED_ONE_IN: Final = 8  # one in so many rounds is timed; a power of two
 
 # The cluster's clock, the lease's end on the steady clock, and whether this is the only voter.
 Lease: TypeAlias = tuple[int, int, bool]
@@ -69,7 +69,8 @@ class ReadQueue:
     """Open, asked and confirmed groups. Loop thread only.
 
     The exception is a thread that holds `lock`, which may ask a level whether it `is_current`; see
-    `clients.direct`. The loop holds that lock while the data are not those of one checked entry.
+    `clients.direct`. The loop holds that lock while it applies entries and checks their digests,
+    so that such a thread sees neither half an entry nor an unchecked one.
     """
 
     def __init__(
@@ -82,10 +83,10 @@ class ReadQueue:
     ) -> None:
         self._loop = loop
         self._time = loop.time
-        self.sink: ReadSink  # it needs the applier, which is built from this queue
+        self.sink: ReadSink  # the shard sets it later, since it is built from this queue
         self._senders_to_flush = senders_to_flush
         self._sweep_soon = sweep_soon
-        self._contexts = 0
+        self._contexts = 0  # a *context* numbers a request for a round; this is the latest
         self.lock = threading.RLock()
         self.round_times = Times()
 
@@ -105,8 +106,8 @@ class ReadQueue:
         self.default = self.level(parse_level(default))
 
         self._held: list[ReadGroup] = []  # waiting for a leader
-        self._asked: dict[int, ReadGroup] = {}
-        self.behind: list[tuple[int, int, ReadGroup]] = []  # (read index, context, group)
+        self._asked: dict[int, ReadGroup] = {}  # by context
+        self.behind: list[tuple[int, int, ReadGroup]] = []  # a heap: (read index, context, group)
         self._turn_scheduled = False
 
     def level(self, wanted: ReadLevel) -> ReadMode:
@@ -278,7 +279,7 @@ class ReadQueue:
             group.deadline = deadline
 
     def sweep(self, now: float, grace_seconds: float = 0.0) -> None:
-        """Fail overdue reads. Unlike writes, they cannot take effect later."""
+        """Fail the reads that are overdue by `grace_seconds`, the user's `--failover-wait`."""
         # Without a leader, nothing closes the open groups. We do that every 50 ms, or a new read
         # would share the deadline of one that has waited for seconds.
         late = now if self.serving else now + ANSWER_SECONDS - GATHER_SECONDS
@@ -286,7 +287,7 @@ class ReadQueue:
             if level.open.requesters and level.open.deadline <= late:
                 self._held.append(level.take())  # later reads get a deadline of their own
 
-        now = timeout_clock(now - grace_seconds, self.serving)
+        now = timeout_clock(now - grace_seconds, self.serving)  # earlier timeouts without a leader
         groups = [group for group in self._asked.values() if group.deadline <= now]
         for group in groups:
             del self._asked[group.context]

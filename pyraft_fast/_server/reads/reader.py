@@ -34,7 +34,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 
 PATIENCE_SECONDS: Final = 0.1  # how long admitted reads wait for a snapshot to load
-NOOP_SCORE_MAX: Final = 48
+NOOP_SCORE_MAX: Final = 48  # so three wrong guesses in a row end the guessing
 NOOP_SCORE_MIN: Final = 16  # from this score on, writes are treated as no-ops
 NOOP_PENALTY: Final = 16  # the penalty for a wrong guess
 NOOP_REST: Final = 3  # writes between samples
@@ -53,18 +53,19 @@ class Reader:
         holder: HeldReplies | None = None,
     ) -> None:
         self.host = host
-        # Each lone GET would look these up, which is a tenth of its instructions.
+        # These are cached, since looking them up would cost a single GET a tenth of its
+        # instructions.
         self._lock_data = host.data_lock.acquire
         self._unlock_data = host.data_lock.release
         self._begin_read = host.store.begin_read
         self._data = host.store.data
         self._deadlines = host.store.deadlines
-        self._first_keys = host.store.databases.first_keys
+        self._first_keys = host.store.databases.first_keys  # the table of each machine's command
         self.gate = host.command_gate
         self.proposer = proposer
         self.read_queue = read_queue
         self.stopwatch = stopwatch
-        self.holder = holder  # keeps answers back until they are known to be right
+        self.holder = holder  # in digest mode `all`, it keeps answers until a majority agrees
         self.postponed: list[Requester] = []  # their reads run when the data are complete
         self.reading = False  # read handlers are running
         self.alone = False  # an admin command is running, and may send commands of its own
@@ -128,7 +129,9 @@ class Reader:
         """Resume the postponed reads, or fail them with `error`."""
         postponed = self.postponed
         self.postponed = []
-        refused = read_group("", True)  # later reads share their own groups
+        # To fail the reads, we move them to a group of their own that has the error. Their original
+        # groups are shared with other reads, which must not fail.
+        refused = read_group("", True)
         refused.error = error
         for requester in postponed:
             for _, command, words in () if error is None else requester.withdraw_reads():
@@ -155,7 +158,11 @@ class Reader:
         return group
 
     def run_joined(self, requester: Requester, group: ReadGroup | None) -> ReadGroup | None:
-        """Run reads that need no round. Returns `group` if the next read can still join it."""
+        """Run reads that need no round. Returns `group` if the next read can still join it.
+
+        A confirmed group cannot be reused, since each later read must check again that the data are
+        current, for example that the lease still holds.
+        """
         if group is None or not group.confirmed:
             return group
         if requester.reads.size and not requester.writing_paused and requester.may_read():
@@ -242,7 +249,11 @@ class Reader:
     def join_noop(
         self, requester: Requester, command: BoundCommand, words: Words, group: ReadGroup | None
     ) -> ReadGroup | None:
-        """Queue a no-op for a linearizable round. Returns the group for the next read."""
+        """Queue a no-op for a linearizable round. Returns the group for the next read.
+
+        A write must not be answered from stale data, whatever its sender's read level. The next
+        read shares that round only if it is linearizable (`strict`) too.
+        """
         rounds: Rounds = self.read_queue.linearizable
         own = rounds.join(requester)
         requester.queue_read(own, command, words)
@@ -251,8 +262,9 @@ class Reader:
     def write_noop(self, requester: Requester, command: BoundCommand, words: Words) -> bool:
         """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
 
-        A handler's words must be ASCII, because the log may refuse others. The write is not
-        sampled, since a handler may be running.
+        A Python caller may pass words that the log would refuse, and a no-op must not hide that
+        error. So unless they are for a machine, we take only ASCII strings, which are always valid.
+        Unlike `is_noop`, this takes no sample, because a handler may be in the middle of its run.
         """
         if command.noop is None or command.noop_score < NOOP_SCORE_MIN:
             return False
@@ -280,7 +292,7 @@ class Reader:
                     self.proposer.propose_queued(requester)
                     return False
                 value = self.gate.closed
-            elif value is RUN_HERE:
+            elif value is RUN_HERE:  # the write affects only this node's clients
                 value = command.perform(self.host, words)
         requester.pop_read(command)
         requester.add_reply(value, command)
@@ -303,7 +315,7 @@ class Reader:
             if command.noop is not None:
                 value = command.noop(self.host, words)
         except RaftException:
-            pass
+            pass  # the write goes to the log, where its handler decides on the error
         except BaseException as error:
             command.check_failed(error)
         if value is NotImplemented:

@@ -37,7 +37,7 @@ from pyraft_fast._server.time_limits.takeover import Takeover
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._server.writes.propose import Proposer
 
-JOB_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
+JOB_PAUSE_SECONDS: Final = 0.005  # between a job's steps, and about as long as one takes
 LATE_SECONDS: Final = 0.5  # an entry or a timer that is this late has waited behind other work
 
 
@@ -82,36 +82,40 @@ class Housekeeping:
         self._repair = repair
         self.sweep_soon = sweep_soon
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
-        self._swept_index = 0
+        self._swept_index = 0  # the applied index at the previous sweep
         self._checks = CheckScheduler(host.store, parts.versions.propose)
 
     def begin(self) -> None:
         self._repair.begin()
-        # Handlers of extra workers run in their own threads, and may leave background jobs.
+        # A background job is long work that is done in steps. Handlers on the program's additional
+        # ports may start one from their own threads, so waking must be thread-safe.
         jobs = self._host.store.background_jobs
         jobs.wake = partial(self._loop.call_soon_threadsafe, self._jobs_soon)
 
     def sweep(self) -> None:
         """Answer overdue commands. It repeats as long as any are pending."""
         parts = self._parts
-        requests = self._parts.link.requests
+        requests = self._parts.link.requests  # to consensus, such as a change of membership
         now = self._loop.time()
+        # This sweep was due 50 ms after `asked_at`. If it is much later, the loop was blocked.
         was_held_up = now - self.sweep_soon.asked_at >= LATE_SECONDS
         if parts.read_queue.serving and (was_held_up or self._has_backlog()):
             parts.proposer.restart_timeouts()
             parts.read_queue.restart_timeouts()
         self._swept_index = parts.applier.index
 
-        # Answers that arrived while the loop was held up may not have been read yet.
+        # Answers that arrived while the loop was held up may not have been read yet. So requests
+        # and held replies are judged by the time before that, or they would time out needlessly.
         polled_at = self.sweep_soon.asked_at if was_held_up else now
         parts.takeover.sweep()
-        grace_seconds = self._settings.failover_wait_seconds
+        grace_seconds = self._settings.failover_wait_seconds  # the user's addition to all limits
         parts.proposer.sweep(now - grace_seconds)
         parts.read_queue.sweep(now, grace_seconds)
         requests.sweep(polled_at - grace_seconds)
         parts.reader.sweep(now)
         parts.turn.flush_replies()
 
+        # The monitor's sweep returns whether replies still wait for a majority's digests.
         held = parts.monitor.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.sweep_soon()
@@ -136,17 +140,23 @@ class Housekeeping:
         parts.memory.second_passed()
         parts.saving.check_soon()  # the settings may have changed
         if is_under_dev() and parts.saving.replay_needs_program:
-            # Such a node often hangs or is killed, and then starts with edited handlers.
+            # Under `pyraft-fast dev`, a node is often killed and restarted with edited handlers. A
+            # recent snapshot leaves few old commands for the new code to replay.
             parts.saving.write_if_cheap()
         parts.versions.tick()
         parts.supervisor.second_passed()
         parts.takeover.second_passed(peers)
-        with parts.read_queue.lock:  # it packs values
+        # This converts values to a compact form, so the program's threads must not read meanwhile.
+        with parts.read_queue.lock:
             self._host.store.databases.second_passed()
         self._schedule_checks()
 
     def _schedule_checks(self) -> None:
-        """Let the nodes compare large values in full from time to time, while all is well."""
+        """Let the nodes compare large values in full from time to time, while all is well.
+
+        A handler's own digest covers only a few items of such a value. The full checks go through
+        the log, so that all nodes hash the same state.
+        """
         parts = self._parts
         is_current = parts.state.is_whole() and parts.availability.is_current
         is_serving = is_current and parts.proposer.serving and not parts.monitor.is_undecided

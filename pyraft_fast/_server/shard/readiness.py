@@ -8,8 +8,11 @@ leadership and for RAFT SHUTDOWN.
 Most of the evidence is in the status that the consensus process gives every second. Trouble with
 the disk or with that process counts only when it has lasted for a few seconds.
 
-A node that is full or paused is still ready, since it serves reads and votes. It is not fit to
-lead, however, and says so with each report.
+A node at `maxmemory` or under CLIENT PAUSE is still ready, since it serves reads and votes. It is
+not *fit* to lead, however, and says so in the `Candidacy` that goes with each report.
+
+In a status, `last` is the end of this node's log, `stable` the last entry on its disk, and `commit`
+its commit index. `wal.groups` counts the finished writes to the log file.
 """
 
 from __future__ import annotations
@@ -83,9 +86,11 @@ class Readiness:
         self._missing_counts: deque[int] = deque(maxlen=RATE_SECONDS)  # entries, once a second
         self._first_index: int | None = None  # the entry from which progress counts
         self._logged_at = self._loop.time()
-        self._reported: tuple[bool, bool] | None = None
+        self._reported: tuple[bool, bool] | None = None  # the last report: (ready, fit)
         self._will_recheck = False
-        self._holds_vote = False  # see "a restarted node" in `_raft.leases`
+        # True while a restarted node refuses to vote. It may have promised a lease before it
+        # stopped.
+        self._holds_vote = False
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
@@ -164,9 +169,11 @@ class Readiness:
 
     @property
     def _takes_writes(self) -> bool:
-        """Whether this node would take writes as the leader. The leader's memory does not count."""
+        """Whether this node would take writes as the leader. Only its own memory counts here."""
         is_paused = self._gate.paused_until > self._gate.clock()
-        is_misfit = self._versions.machines.conflicts()  # its leader tasks would fail
+        # If our machines' classes do not fit the stored data, the program's tasks that run on the
+        # leader would fail here.
+        is_misfit = self._versions.machines.conflicts()
         return not (self._memory.fill.is_over or self._is_disk_full or is_paused or is_misfit)
 
     def progress(self) -> str:
@@ -213,9 +220,11 @@ class Readiness:
         """Return the fields for INFO and metrics."""
         replaying = self.is_replaying
         left = max(0, self._target_index - self._applier.index)
-        siblings = self._router.siblings  # a probe asks about the whole machine
+        # With `--groups`, one server runs a node of each group. A probe asks about all of them.
+        siblings = self._router.siblings
         unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
-        # A leader that has been replaced lacks the later moves too, until it notices that.
+        # A deposed leader misses the latest moves of slots, and so may see a dispute where there is
+        # none. We allow two of the longest election timeouts and a second for it to step down.
         is_lasting = self._disputed_seconds > 1 + 2 * self._settings.election_ms[1] / 1000
         disputed = self._disputed() if is_lasting and not unready else ""
         return {
@@ -228,25 +237,27 @@ class Readiness:
     def status_requested(self) -> None:
         """Count a second in which consensus owes us a status."""
         self._unanswered_seconds += 1
+        # The count includes the request that is just being sent, hence the 1.
         if self._unanswered_seconds == STUCK_SECONDS + 1 and (stuck := self._why_stuck()):
             self._host.log_warn(f"{stuck}; restart the node if that lasts")
 
     def second_passed(self, status: dict[str, Any]) -> None:
         """Take the status that consensus gives every second."""
         self._due_index = self._target_index
-        self._reported = None
+        self._reported = None  # notes may be lost, so repeat the report
         stable = status.get("stable", 0)
         last = status.get("last", 0)
 
         # The disk is late if it has stored none of the waiting entries in this second, or lacks
-        # some that were committed a second ago. It is also late if the same write is still pending.
+        # some that were committed a second ago. It is also late if the same write is still pending,
+        # which catches writes that move no index, such as that of a vote.
         is_late = self._stable_index == stable < last or stable < self._commit_index
         writing_after = status["wal"]["groups"] if status.get("is_writing") else -1
-        is_late = is_late or self._writing_after == writing_after >= 0  # a vote is no entry
+        is_late = is_late or self._writing_after == writing_after >= 0
         self._writing_after = writing_after
-        eased = max(
-            0, min(self._disk_late_seconds - 1, STUCK_SECONDS)
-        )  # one good second is not enough
+
+        # Good seconds count down, as in 10, 3, 2. So one of them does not end a long hang.
+        eased = max(0, min(self._disk_late_seconds - 1, STUCK_SECONDS))
         self._disk_late_seconds = self._disk_late_seconds + 1 if is_late else eased
 
         commit = status.get("commit", 0)
@@ -305,6 +316,7 @@ class Readiness:
         """Tell the other nodes if readiness or fitness has changed."""
         is_ready = not self.own_reason()
         follows = self._roles.current.leader_nid not in ("", self._host.nid)
+        # A sole member has nobody to tell. A joining node knows its leader before the members.
         if self._link.process is None or not (follows or len(self._applier.members.members) > 1):
             return
         if (is_ready, self._takes_writes) != self._reported:

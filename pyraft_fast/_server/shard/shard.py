@@ -10,7 +10,8 @@ rare events. The work for every entry is in `turn`. Clients belong to the `Shard
 The other parts keep that safe:
 
     versions, stall         agree on what commands mean; stop before an entry that we cannot run
-    monitor, outcomes, repair compare results with other nodes and with earlier runs, and mend them
+    monitor, outcomes       compare digests with other nodes and with earlier runs
+    repair                  replaces data that differ
     saving, loader          write and load snapshots
     roles, availability     know who leads, and whether commands may be taken now
     clocks, expiry, memory  keep the log's time; propose the removal of expired and evicted keys
@@ -91,7 +92,7 @@ logger = get_logger(__name__)
 
 
 class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):
-    """The service, as its shard sees it."""
+    """The object that runs the shard and has its clients: `process.service.NodeService`."""
 
     def open(self) -> None:
         """The data are loaded for the first time, so clients may connect."""
@@ -110,7 +111,7 @@ class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):
 
 
 class Shard:
-    """Builds the parts in the order of their folders. Other threads may only read its attributes.
+    """Builds the parts, each after those it needs. Other threads may only read its attributes.
 
     A part calls those before it directly. It reaches a later one through a method of this class.
     """
@@ -141,7 +142,7 @@ class Shard:
         state = self.state = ShardState(host)
         link = self.link = Link(loop, spawn, state, sweep_soon)
 
-        # The meaning of commands
+        # The meaning of commands. This subclass of `Versions` can replay old releases' logs too.
         self.versions: Versions = ReplayingVersions(
             host, loop, self._version_owner(system), settings.folder, system.disk
         )
@@ -268,6 +269,7 @@ class Shard:
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.flush_replies = self.turn.flush_replies
         self.housekeeping = Housekeeping(host, loop, settings, self, self._repair, sweep_soon)
+        # The census asks the other nodes how many subscribers they have.
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
 
     def _make_time_limits(
@@ -306,6 +308,7 @@ class Shard:
         return self.applier.applying and not self.applier.position & PIGGYBACKED
 
     def _version_owner(self, system: System) -> VersionOwner:
+        """The callbacks for `Versions`. `describe` adds to the note that introduces this node."""
         started_ms = system.wall_ms()
         return VersionOwner(
             write_ahead=self._write_ahead,
@@ -334,8 +337,9 @@ class Shard:
     def _write_ahead(self, words: list[object]) -> None:
         """Propose one of the node's own commands, ahead of the clients' unsent writes.
 
-        While the proposer is holding all writes until this very command is applied, the command has
-        to bypass it.
+        In two cases it bypasses the proposer, where it could wait for ever. Below LEVEL_MIN, the
+        proposer sends nothing until this command has raised the level. And while the monitor is
+        undecided, no machine's write runs here, so a new agreement could be stuck behind one.
         """
         is_urgent = self.monitor.is_undecided and words[0] in AGREEMENT_ENTRIES
         if self._host.store.level < LEVEL_MIN or is_urgent:
@@ -346,7 +350,7 @@ class Shard:
     def _agreed(self) -> None:
         """React to a new agreement on what commands mean, which may release held writes."""
         self.clocks.agreed()
-        if self._host.store.level >= LEVEL_MIN and not self.proposer.serving:  # writes may wait
+        if self._host.store.level >= LEVEL_MIN and not self.proposer.serving:  # it may send now
             self._loop.call_soon(self._level_rose)
 
     def _level_rose(self) -> None:
@@ -402,10 +406,10 @@ class Shard:
         """Consensus has opened its log. Begin a session of writes, and bring the data up to it."""
         consensus = self.link.process
         self.link.cluster = ready.cluster
-        if ready.cluster:
+        if ready.cluster:  # its id, or 0 before the node has joined
             self.versions.begin(ready.cluster)
         self.applier.incarnation = ready.incarnation
-        if self.monitor.running_digest.every:
+        if self.monitor.running_digest.every:  # digests are on
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
             self.applier.check_with(self.outcomes)
 
@@ -421,6 +425,7 @@ class Shard:
 
     def _follow_log(self, consensus: Consensus | None) -> None:
         """The snapshot, if any, is loaded: ask `consensus` for the log after it."""
+        # Consensus may have been restarted during the load. The new process gets its own `_ready`.
         if consensus is not None and consensus is self.link.process:
             consensus.applied(self.applier.index)
         self.turn.drain_soon()
@@ -436,8 +441,11 @@ class Shard:
         reported = self.roles.reported
         self.turn.set_role_pending(now.role != reported.role)
         leads = now.role == "leader" and now.serving
+        # A cluster that was founded since we started has no old log, and gets the newest level.
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
-        # A leader that still reads its log is shown as a follower, but nobody tells it the time.
+        # A new leader that is still applying its log is shown in its previous role (`now` is not
+        # `reported`). Unlike a real follower, it has no leader from which to learn the cluster's
+        # time.
         knows_time = self.availability.is_current or now is reported
         self.clocks.role_changed(leads, now.serving and knows_time)
         self.availability.role_changed()
@@ -447,7 +455,8 @@ class Shard:
         self._owner.role_changed()
         self.events.role_changed(before, now, now is reported)
         if before.serving and not now.serving:
-            self._host.store.changes.tracking.forget()  # we no longer see other nodes' writes
+            # We no longer see other nodes' writes, so clients must drop the keys that they cache.
+            self._host.store.changes.tracking.forget()
         self.turn.flush_soon()
 
     def _resend(self) -> None:
@@ -458,6 +467,8 @@ class Shard:
 
     def _receive(self, nid: str, note: bytes) -> None:
         """Route a note from another node's serving process."""
+        # Reports of digests go straight to the monitor. Other parts return True for their own
+        # notes.
         if not note.startswith(REPORT_PREFIX):
             census = self._host.store.channels.census
             for part in (self.takeover, self.supervisor, self.versions, census):
@@ -488,6 +499,7 @@ class Shard:
         if self.state.has_failed:
             return
 
+        # This schedules the restart, or returns the reason for giving up.
         text = self.link.restarts.ended(how)
         if text is not None:
             self.state.fail(text, 1)
@@ -536,7 +548,7 @@ class Shard:
     def _halt(self) -> None:
         """The data are wrong: no answer that is under way may leave."""
         self.reader.gate.loading = True
-        self.proposer.sweep(math.inf)
+        self.proposer.sweep(math.inf)  # fails all pending writes, as if their time were up
         self.monitor.stop()
         self._owner.halt()
 
@@ -553,7 +565,7 @@ class Shard:
         self.monitor.forget()
         self.dispatch_table.waits.all_touched()
         self._replaced()
-        shared_settings.adopt(cast(AdminHost, self._host))
+        shared_settings.adopt(cast(AdminHost, self._host))  # the settings that the snapshot holds
         self.events.note(f"loaded the snapshot of entry {self.applier.index}")
         self.saving.loaded()
         self.availability.update_loading()

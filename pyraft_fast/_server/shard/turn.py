@@ -44,7 +44,8 @@ from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 
 SLICE_SECONDS: Final = 0.01  # how long a turn applies entries before it polls the sockets
-TAKE_BYTES: Final = MIB // 4
+TAKE_BYTES: Final = MIB // 4  # of records that are taken from the ring at a time
+# The kinds of records that are log entries. KIND_NOOP is a new leader's first entry.
 LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
 
 
@@ -80,8 +81,8 @@ class Turn:
         self.flush_soon = DeferredCall(loop, self.flush_replies)
         self.is_role_pending = False  # the shard shows it once an entry of its term is applied
         self.has_waiters = False  # consensus knows that clients wait for what others write
-        self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
-        self._taken: Queue[Any] = Queue()
+        self._deadline: tuple[int, float] = (-1, 0)  # an index, and the earliest expiry at it
+        self._taken: Queue[Any] = Queue()  # unapplied records, which point into the ring
         self._state = shard.state
         self._senders_to_flush = shard.senders_to_flush
         self._applier = shard.applier
@@ -115,24 +116,28 @@ class Turn:
         self.is_role_pending = is_pending
 
     def _may_apply(self) -> bool:
+        """Whether to take records. A stalled node does so only to get the snapshot it asked for."""
         return self._state.is_whole() and (self._stall.error is None or self._stall.is_fetching)
 
     # For the read queue
 
     def read(self, context: int, by_lease: bool) -> None:
+        """Ask consensus for a round. Its answer comes as a record with the number `context`."""
         if self._state.consensus is not None:
             self._state.consensus.read(context, by_lease)
 
     def lease(self) -> Lease | None:
         """Return the lease for reads without a round, if we have applied all that it covers."""
         consensus = self._state.consensus  # the caller may be in another thread
+        # This is (commit index, cluster's clock, packed end), from shared memory.
         shown = None if consensus is None else consensus.lease()
         if shown is None or shown[0] != self._applier.index:
             return None
 
         # One number holds the lease's end, a flag, and the *horizon* of a lease that a follower has
         # borrowed: how far the leader's clock may get ahead of `clock_ms`. If a key expires within
-        # that time, the leader might hide it while we still show it.
+        # that time, the leader might hide it while we still show it, so the read needs a round.
+        #     packed = is_sole_voter * SOLE_VOTER + horizon_ms * HORIZON_UNIT + end_ms
         index, clock_ms, packed = shown
         is_sole_voter = packed >= SOLE_VOTER
         horizon_ms = packed % SOLE_VOTER // HORIZON_UNIT
@@ -150,7 +155,8 @@ class Turn:
         """The earliest deadline in the data, or infinity. It is looked up once per entry."""
         if self._deadline[0] != index:
             with self._lock:
-                # The lookup tidies heaps, so a signal handler must not start a second one.
+                # The lookup changes the heaps of deadlines, so a signal handler's read must not
+                # start a second one. It finds this 0 instead, and does without the lease.
                 self._deadline = (index, 0)
                 deadline = self._store.databases.next_deadline_ms()
                 self._deadline = (index, math.inf if deadline is None else deadline)
@@ -182,13 +188,18 @@ class Turn:
         # Start the work that the new entries have made due.
         if self._machine_writes.is_busy:
             self._machine_writes.run()
+        # If these entries have removed expired keys, more may be waiting for their removal.
         if self._applier.index != index and self._store.removed != self._expiry.removed:
             self._expiry.applied()
         if self._applier.log_bytes >= self._saving.check_at_bytes:
             self._saving.write_if_due()
 
     def _confirm_reads(self, consensus: Consensus) -> bool:
-        """Take the answers to reads that come before any entry. Returns whether that was all."""
+        """Take the answers to reads that come before any entry. Returns whether that was all.
+
+        They change no data, so they need no lock. `release` frees their space in the ring. `sleep`
+        asks to be woken for the next record, and returns False if one has arrived already.
+        """
         try:
             taken = self._take(consensus)
             while taken.size and header(taken.at(0)).kind == KIND_READ:
@@ -211,6 +222,7 @@ class Turn:
     def _apply_slice(self) -> None:
         """Apply records for one time slice, and then run the callbacks that they have deferred."""
         until = self._monotonic() + SLICE_SECONDS
+        # Observers of changes add callbacks to this ordered set, to run once per slice.
         deferred = self._changes.deferred = {}
         try:
             while self._state.consensus is not None:
@@ -258,6 +270,8 @@ class Turn:
             taken.popleft()
             applier.give_way()
 
+            # A check or a repair may have left an action for the end of the entry. It may begin a
+            # stall.
             if stall.after_entry is not None:
                 stall.run_after_entry()
             if applier.snapshot_wanted is not None:
@@ -300,7 +314,7 @@ class Turn:
         # A snapshot record without a term names no file, and makes the log start over.
         starts_over = head.kind == _entry.KIND_SNAPSHOT and not head.term
         if error and starts_over and head.index == self._applier.index:
-            if error.is_applied:
+            if error.is_applied:  # the stall began after that entry had run, so skip it
                 self._applier.resume_after(head.index + 1)
             self._stall.end()
             self._availability.update_loading()
@@ -312,7 +326,8 @@ class Turn:
         flush_all(self._senders_to_flush)
 
         # A follower may hear of other nodes' commits a little late. While clients here wait for
-        # changes, we ask consensus to get each one at once.
+        # changes, we ask consensus to get each one at once. Those are subscribers, clients that
+        # cache keys, a program that follows a machine's changes (a *feed*), and blocked commands.
         is_heard = self._channels.clients or self._changes.tracking.clients
         has_waiters = bool(is_heard or self._changes.has_feed or self._dispatch_table.waits.waiters)
         if has_waiters != self.has_waiters and self._state.consensus is not None:

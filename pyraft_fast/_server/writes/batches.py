@@ -44,7 +44,10 @@ Ops: TypeAlias = "list[Requester | PiggybackedRead]"
 
 
 class OpenBatch(CallTally):
-    """A batch that still takes commands; `born` is the loop time of its first one."""
+    """A batch that still takes commands; `born` is the loop time of its first one.
+
+    Its base class counts the calls to machines among them, which the leader has to execute.
+    """
 
     def __init__(self, born: float) -> None:
         self.commands = Batch()
@@ -63,20 +66,20 @@ class SentBatch:
     """A numbered batch. `ops` is None once its clients have timed out."""
 
     number: int
-    deadline: float
-    count: int
+    deadline: float  # the loop time at which its clients time out
+    count: int  # of its writes
     nbytes: int  # of the payload
     ops: Ops | None
     parts: list[bytes]  # of the payload
 
     # These are copied from its `CallTally`, for the leader.
-    needs_leader: bool
-    has_calls: bool
-    schema_checksum: int
-    traces: bytes
+    needs_leader: bool  # it must pass the pipeline: it has calls, or changes what commands mean
+    has_calls: bool  # to machines
+    schema_checksum: int  # of the calls' types, by which the leader notices a different program
+    traces: bytes  # the calls' OpenTelemetry contexts in msgpack, or b""
 
     def add(self, count: int, payload: bytes, ops: Ops) -> None:
-        """Record more commands that were sent as part of this batch."""
+        """Record commands that were appended after sending, before consensus took the batch."""
         self.count += count
         self.nbytes += len(payload)
         self.parts.append(payload)

@@ -46,8 +46,8 @@ class FlowControl:
         self._credit_at = 0.0
 
         # One batch at a time is timed, from sending it to applying it here.
-        self.commits = Times()
-        self._timed_number = 0
+        self.commits = Times()  # a histogram of those times, for statistics
+        self._timed_number = 0  # 0 while no batch is being timed
         self._timed_sent_ns = 0
         self._timed_born = 0.0
         # The quickest of those commits under this leader stands for the round trip.
@@ -67,6 +67,9 @@ class FlowControl:
 
         At 5 MB/s, 30 values of 1 MB would fill the link for 6 s. This node's acknowledgements and
         reads would wait behind them, so that nothing is applied and all of them time out.
+
+        The credit decays exponentially. At a steady rate, it settles at the bytes of one period:
+        250 KB for 5 MB/s and 50 ms.
         """
         if nbytes <= bounds.window_bytes_min:
             return True
@@ -104,6 +107,7 @@ class FlowControl:
     def note_sent(self, number: int, nbytes: int, born: float) -> None:
         """A batch has left. `born` is the loop's time of its first command."""
         self.sent_bytes += nbytes
+        # Numbers begin at 1, so a session's first batch is timed.
         if not self._timed_number and number % TIMED_ONE_IN == 1:
             self._timed_number = number
             self._timed_sent_ns = monotonic_ns()

@@ -65,11 +65,13 @@ from pyraft_fast._server.writes.batches import (
 from pyraft_fast._server.writes.flow import FlowControl
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 
+# A command gets its answer within 2.5 s, or within 1.8 s while there is no leader. Client libraries
+# would otherwise give up first, and not learn that the write has surely failed.
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
 IDLE_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
 GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
-NO_CALLS: Final = OpenBatch(0.0)  # the tally of a write that another thread sends
+NO_CALLS: Final = OpenBatch(0.0)  # for `send_direct`, whose batches never call a machine
 
 
 def timeout_clock(now: float, serving: bool) -> float:
@@ -102,8 +104,8 @@ class Proposer:
         self._sink: Any = None  # a ProposalSink, or None without consensus
         self._next_number = thresholds.first_batch_number
         self._resent_after = -1  # the last applied number when all was sent again for a gap
-        self.serving = False  # whether a leader is known, so that sending makes sense
-        self.why_held: Callable[[], str] = str  # gives any other reason for not sending
+        self.serving = False  # a leader is known, and this node could answer what it sends
+        self.why_held: Callable[[], str] = str  # any other reason for not sending, or ""
 
         # A batch is open, then unsent, and then sent. `serial` counts the open ones.
         self.open = OpenBatch(0.0)
@@ -127,7 +129,7 @@ class Proposer:
 
         # Writes from other threads
         self.is_delegated = False
-        self._shortcut: Shortcut | None = None
+        self._shortcut: Shortcut | None = None  # lets a thread put a batch into shared memory
         self._was_lone = False  # the batch that was applied last had a single command
         self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
 
@@ -135,6 +137,7 @@ class Proposer:
 
     def write(self, requester: Requester, words: Words, target: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
+        # Its earlier writes that are queued as likely no-ops must not be overtaken.
         if requester.noop_writes:
             self.propose_queued(requester)
         batch = self._open_for_writes()
@@ -147,7 +150,8 @@ class Proposer:
     def _open_for_writes(self) -> OpenBatch:
         """Return the open batch. If memory is full, first add a command that says so.
 
-        The other nodes cannot see our memory, and all must treat the scripts behind it alike.
+        A script's writes may be refused for lack of memory, and all nodes must decide that alike.
+        They cannot see our memory, so the batch itself has to tell them.
         """
         batch = self.open
         if self.is_out_of_memory and self._marked_serial != self.serial:
@@ -163,7 +167,7 @@ class Proposer:
         batch.nbytes = nbytes
 
     def is_intact(self) -> bool:
-        """False if `write` was cut short. Later answers would go to the wrong clients."""
+        """False if an exception has left a write without its op, which would shift all replies."""
         requesters = [op for op in self.open.ops if isinstance(op, Requester)]
         return len(requesters) == len(self.open.commands)
 
@@ -190,7 +194,9 @@ class Proposer:
 
     def _close_if_full(self, batch: OpenBatch) -> None:
         most = bounds.batch_commands_max
-        is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
+        # Only writes count. `ops` has the reads too, but its length is cheaper to get.
+        is_long = len(batch.ops) >= most and len(batch.commands) >= most
+        # `must_close` applies the leader's limits on the calls to machines in one batch.
         if is_long or batch.nbytes >= bounds.batch_bytes_soft or batch.must_close():
             self._close()
             self._send_unsent()
@@ -297,6 +303,7 @@ class Proposer:
         while reads.size:
             group, command, words = reads.at(0)
             if command.write:
+                # The write would pull the reads before it into the batch, so they must fit.
                 if requester.queued_count > self.piggybacks_left(requester):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
@@ -306,7 +313,7 @@ class Proposer:
                     reads.popleft()
                     continue
                 except CommandError as error:
-                    command = command.failing(error)
+                    command = command.failing(error)  # a read that gives the error in its turn
             reads.popleft()
             if self.may_piggyback(requester):
                 self.piggyback(requester, command, words)
@@ -319,7 +326,8 @@ class Proposer:
     def backdate(self, since: float) -> float:
         """Count the open batch's time limit from `since`, and return its new deadline.
 
-        Part of the limit always remains. A batch that left with none would be UNCERTAIN at once.
+        This is for commands that have already waited elsewhere. They keep part of the limit, since
+        a batch that was sent with no time left would get UNCERTAIN at once.
         """
         since = max(since, self._time() - LEADERLESS_SHARE * ANSWER_SECONDS)
         self.open.born = min(self.open.born, since)
@@ -396,7 +404,7 @@ class Proposer:
         return True
 
     def _may_grow(self, batch: OpenBatch) -> bool:
-        """Whether to keep the batch open for another turn, while the previous one is in the pipe.
+        """Whether to keep the batch open for another turn, while consensus has unread input.
 
         Consensus could not take it any sooner, and every node saves the work of one batch. We wait
         only while commands keep arriving. Turns can be very short, so a few empty ones are allowed.
@@ -416,6 +424,8 @@ class Proposer:
         """Whether `batch` can be sent now."""
         if not self.serving or self.start == 0:
             return False
+        # The router sets this while the leader has other nodes execute our batches. Each such batch
+        # pauses its pipeline, so we send fewer and larger ones.
         if self.router.sends_one_at_a_time and self._sent.size:
             return False
         return self.flow.has_room(self._sent.size, batch.nbytes)
@@ -459,6 +469,7 @@ class Proposer:
 
     def _propose(self, batch: SentBatch) -> bool:
         """Send a numbered batch on its way. Returns whether `add` can extend it."""
+        # While one pending batch needs the pipeline, all take that way, which keeps them in order.
         if self.router.is_via_leader:
             self.router.send_to_leader(self.start, batch)
             return False
@@ -519,7 +530,7 @@ class Proposer:
             self.resend()
 
     def set_serving(self, serving: bool) -> None:
-        """Record whether a leader is known."""
+        """Record whether batches may be sent."""
         self.reclaim()
         self.serving = serving
         if serving:
@@ -528,10 +539,7 @@ class Proposer:
     # Writes from other threads
 
     def delegate(self) -> None:
-        """Let another thread send the next batch, if nothing is pending and the last was lone.
-
-        Concurrent writes are better off in the serving thread, where they share a batch and a sync.
-        """
+        """Let another thread send the next batch, if none is pending and the last had one write."""
         is_ready = self.serving and self._shortcut is not None and not self._turn_scheduled
         if is_ready and self._was_lone and not self.is_delegated and self.idle:
             self.is_delegated = True
@@ -549,7 +557,7 @@ class Proposer:
         """
         commands = Batch()
         add_command(commands, words, 0)
-        if self.router.may_be_call(words):
+        if self.router.may_be_call(words):  # a machine's write must go to the pipeline
             return False
         payload = commands.take()
         sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [requester], NO_CALLS)
@@ -566,7 +574,7 @@ class Proposer:
                 return False
             requester.expect(1)
             self._keep(sent)
-            if added == ADDED_WAKE:
+            if added == ADDED_WAKE:  # consensus is asleep
                 self._shortcut.wake()
             self.is_delegated = False  # last, because the loop then goes on without the lock
             return True

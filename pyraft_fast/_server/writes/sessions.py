@@ -39,7 +39,10 @@ class Sessions:
         self._removed: frozenset[int] = frozenset()
 
     def judge(self, incarnation: int, start: int, batch: int) -> int:
-        """Classify an entry, and record it if it is FRESH. Incarnation 0 has no session."""
+        """Classify an entry, and record it if it is FRESH.
+
+        Incarnation 0 marks an entry outside any session, such as a repair. It is always FRESH.
+        """
         if incarnation == 0:
             return FRESH
         if self._removed and incarnation in self._removed:
@@ -54,6 +57,7 @@ class Sessions:
             return DUPLICATE if batch <= last else GAP
 
         if known is None or start > known.start:
+            # That number is 1, except in tests.
             if batch == thresholds.first_batch_number:
                 self._known[incarnation] = _Session(start, batch)
                 return FRESH
@@ -61,7 +65,12 @@ class Sessions:
         return STALE
 
     def judge_all(self, batches: Sequence[Sequence[int]]) -> int:
-        """Record the batches that share one entry if all are FRESH. Otherwise return STALE."""
+        """Record the batches that share one entry if all are FRESH. Otherwise return STALE.
+
+        The leader may execute several nodes' calls to machines, and join them in one entry. Their
+        results build on each other, so all take effect or none. Each item of `batches` is
+        (incarnation, start, batch number, number of commands).
+        """
         before = self.copy()
         for incarnation, start, batch, _ in batches:
             if self.judge(incarnation, start, batch) != FRESH:
@@ -75,7 +84,11 @@ class Sessions:
         return known.last if known is not None and start == known.start else 0
 
     def distance(self, incarnation: int, start: int, batch: int) -> int:
-        """1 for the batch that is next in its session; less for one that cannot take effect."""
+        """How far a batch is ahead of the last one that its session has applied.
+
+        It is 1 for the next batch, more if others must come first, and at most 0 for a batch that
+        can no longer take effect.
+        """
         known = self._known.get(incarnation)
         if (known is not None and start < known.start) or incarnation in self._removed:
             return 0
@@ -101,7 +114,7 @@ class Sessions:
         }
 
     def copy(self) -> dict[int, tuple[int, int]]:
-        """A copy for a snapshot."""
+        """Return (start, last applied batch) by incarnation, as a snapshot stores it."""
         return {
             incarnation: (session.start, session.last)
             for incarnation, session in self._known.items()
