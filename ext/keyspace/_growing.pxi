@@ -25,7 +25,7 @@ cdef extern from "dict_growth.h":
     void dict_growth_end(dict_growth* growth) noexcept
 
 cdef enum:
-    KEYS_PER_STEP = 64
+    KEYS_PER_STEP = 64  # the work for this many new keys is done together
 
 # Whether this Python's dicts have the private layout that dict_growth.h relies on.
 layout_holds = dict_growth_check()
@@ -70,6 +70,7 @@ cdef class GrowingDict(dict):
         """Exchange contents with another dict."""
         self.cancel_growth()
         other.cancel_growth()
+        # Swapping the tables needs the known layout. Otherwise we copy the items.
         if not dict_swap(self, other):
             mine, others = list(dict.items(self)), list(dict.items(other))
             for target, items in ((self, others), (other, mine)):
@@ -80,5 +81,7 @@ cdef class GrowingDict(dict):
 
     cdef void grow(self) noexcept:
         """Take a step towards the next table if this one is nearly full."""
+        # Do no extra work (0), and allow the switch to the new table (True). The result says
+        # whether it has switched, which closes the gaps of deleted keys and so moves the others.
         if dict_growth_step(&self.growth, self, sizes.growing_positions_min, 0, True):
             self.generation += 1

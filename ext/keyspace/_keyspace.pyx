@@ -30,6 +30,28 @@ name and arguments. The *level* is the cluster's feature version: old logs must 
 some branches keep what older levels did. A *machine* is a class with replicated fields, whose
 writes run on one node. A *tagged scalar* is a Decimal, date, UUID or long int (`_scalars.pyx`).
 
+More terms
+----------
+- The *store* is the Python object that owns one database's keyspace and its *deadlines*, the times
+  at which keys expire. Both report each access to the database's *tracker*.
+- A handler runs built-in commands with `node.call`. It is also called a *plain* handler, to tell it
+  from a machine's method. The digest of one of its runs is its *outcome*.
+- A value is *storable* if a snapshot restores it unchanged. `category` classifies a value as
+  SCALAR, CONTAINER or UNSTORABLE. A part is *shared* if something else refers to it too, which we
+  tell by its reference count, `refs_of`.
+- `tracker.stored` checks those two things after a write handler. It first looks only at the
+  *chosen* entries of a container, which are the likeliest to have changed. A *survey* then walks
+  the rest, unless the value is large. In that case a later log entry does, in a *full check*.
+- Redis' lists are deques. A handler gets a short one as a `list`, and *holds* it until it returns.
+  A *long list* has three parts: the deque `middle.front`, the packed `middle.blocks`, and its tail
+  in the object itself.
+- A set has its members in the list `items`, and their indexes in the dict `places`. A sorted set
+  has the dict `scores`, and its order in `entries`, a `Ranks`. A type's *form*, such as FORM_ITEMS,
+  says which layout it has. Its *type code* is its number in snapshots.
+- In a sharded cluster, the tracker's *guard* keeps a handler to the keys of one hash slot.
+- A *wide* str has two or four bytes per character in memory; `PyUnicode_KIND` is that width.
+- `sizes` holds the limits from `_base/thresholds.py`. `_nothing` stands for no key or no value.
+
 Threads
 -------
 Only the serving thread changes the data. The program's other threads may read at any time, with
@@ -234,6 +256,7 @@ cdef class Keyspace(GrowingDict):
         """Set a key without tracking it. A wide str is packed at once, and a collection later."""
         if type(value) is RawText:
             return self.put(key, str(value) if self.warm_max < 0 else packed_raw(<RawText> value))
+        # Only the key's old container was known to be free of raw texts.
         if self.exposed and PyDict_GetItemWithError(self, key) != <PyObject*> value:
             self.exposed.discard(key)
         if is_packed(<PyObject*> value):
@@ -273,7 +296,8 @@ cdef class Keyspace(GrowingDict):
 
         value = <object> found  # hold it, since allocating may run a finalizer
         packed = packed_alone(value)
-        # Other code may have run meanwhile, and taken a reference or replaced the value.
+        # Other code may have run meanwhile, and taken a reference or replaced the value. We expect
+        # two references: the dict's, and `value`.
         if packed is None or refs_of(found) > 2 or PyDict_GetItemWithError(self, key) != found:
             return 0
         return self.put(key, packed)
@@ -284,6 +308,7 @@ cdef class Keyspace(GrowingDict):
         while steps > 0 and len(self.warm) > self.warm_max >= 0:
             self.cool(self.warm.popleft())
             steps -= 1
+        # Values in use are queued again, so go on only if the queue has become shorter.
         return before > len(self.warm) > self.warm_max
 
     cdef object unpack_in_place(self, object key, object packed):
@@ -401,6 +426,7 @@ cdef class Keyspace(GrowingDict):
 
     def __contains__(self, key, /):
         self.tracker.use_key(key)
+        # A read handler no longer sees a key that its `node.check_ttl` has found expired.
         return PyDict_Contains(self, key) and not self.tracker.hides(key)
 
     def __len__(self):
@@ -531,7 +557,10 @@ cdef class Keyspace(GrowingDict):
         return self.hand_out(key, found)
 
     def get_for_update(self, key, bint is_digested, /):
-        """Like `get`, for built-in handlers that may change a container in place."""
+        """Like `get`, for built-in handlers that may change a container in place.
+
+        `is_digested` is false at old levels, whose digests leave such changes out.
+        """
         self.tracker.guard.change(key)
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
@@ -579,6 +608,7 @@ cdef class Keyspace(GrowingDict):
 
         cdef bint is_handler = tracker.rules().is_in_write_handler
         if is_handler:
+            # A shortcut for a simple value that needs no check, when only the outcome must know.
             if is_stored_as_is(value) and is_latin1(<PyObject*> key) and tracker.is_unobserved():
                 if how == BY_SUBSCRIPT:
                     self.drop_expiry(key)
@@ -695,6 +725,7 @@ cdef class Keyspace(GrowingDict):
         if self.tracker.is_recording():
             self.tracker.note_clear(self)
         self.cancel_growth()
+        # The swap needs a known layout of CPython's dicts. Without it, the keys are freed now.
         if not dict_swap(self, taken):
             dict.clear(self)
         self.warm.clear()
@@ -740,6 +771,7 @@ cdef class Keyspace(GrowingDict):
         return dict, (dict(self),)
 
 
+# Keep the garbage collector from walking all keys; see `traverse` in _keyspace_packed.pxi.
 (<PyTypeObject*> Keyspace).tp_traverse = traverse
 
 

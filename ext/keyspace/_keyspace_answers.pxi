@@ -26,6 +26,7 @@ cdef inline bint warn_of_inner_true(KeyTracker tracker, object handler, object a
 
 
 cdef bint has_true(PyObject* value, Py_ssize_t* values_left) noexcept:
+    """Whether a value is or contains True. It gives up after `values_left` values."""
     cdef PyObject* item
     cdef Py_ssize_t at = 0
     values_left[0] -= 1

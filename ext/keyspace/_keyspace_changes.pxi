@@ -56,7 +56,11 @@ cdef class ChangeDigest:
         return mixed(mixed(IS_COMMAND, safe_digest(name)), total)
 
     cdef object end_read(self, Keyspace data, dict copies):
-        """Stop, and return a key whose container or copy a read has changed, or `_nothing`."""
+        """Stop, and return a key whose container or copy a read has changed, or `_nothing`.
+
+        This second use of the class catches read handlers that change data. `copies` has the copies
+        that the handler got in place of the stored containers, by key.
+        """
         changed = _nothing
         self.is_on = False
         for key, before in self.fetched.items():
@@ -124,13 +128,17 @@ cdef u64 key_digest(object key, Keyspace data, Deadlines deadlines) except? 0:
     cdef u64 due = deadlines.digest_of(key)
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found is NULL:
-        return mixed(1, due)
+        return mixed(1, due)  # 1 stands for a missing value
     return mixed(stored_digest(<object> found, data.tracker.digests_bytes, 0), due)
 
 
 @cython.final
 cdef class DigestedCommand:
-    """Stands in for a `BoundCommand` while an entry is digested, and logs each run's digest."""
+    """Wraps a command while an entry is digested, and adds each run's digest to `digest.log`.
+
+    The server uses it in place of its own `BoundCommand`, so it repeats that one's attributes:
+    `failure` turns an exception into a reply, and `stats` counts the calls.
+    """
 
     cdef readonly str name
     cdef readonly object failure

@@ -3,6 +3,9 @@
 # `DeadlineTable` (_deadlines.pyx) stores them in the order of expiry. They are replicated data just
 # like values, so this subclass passes each access through the keyspace's tracker. A read cannot set
 # a deadline, for example, and a new deadline breaks a WATCH.
+#
+# In the base class, `arrays.count` is the number of deadlines, and `find` returns the number of a
+# key's entry, which is negative if it has none.
 
 
 @cython.final
@@ -49,6 +52,7 @@ cdef class Deadlines(DeadlineTable):
     def __setitem__(self, key, deadline, /):
         cdef KeyTracker tracker = self.tracker
         tracker.check_change(key)
+        # A snapshot must be able to hold both the key and the deadline that a handler passes.
         if tracker.in_write_handler() and not (is_top_key(key) and category(deadline) == SCALAR):
             tracker.stored.checker.settle(key, deadline)  # raises TypeError
         self.put(plain_name(key), deadline)

@@ -71,6 +71,7 @@ cdef enum:
     WHOLE_BYTES_MAX = 16384  # of a text; a longer one counts by its length and both ends
     END_BYTES = 8192
 
+# `mixed` XORs its inputs with these, so that an input of 0 does not make the product 0.
 cdef u64 KEY_A = 0x8ebc6af09c88c6e3ULL
 cdef u64 KEY_B = 0x589965cc75374cc3ULL
 
@@ -103,6 +104,7 @@ cdef enum:
     FORM_TREE = 35  # a subclass of dict: a tree, or a hash with `field_deadlines`
     FORM_BLOCKS = 36  # a long list, with packed blocks in its middle; it is digested like a deque
 
+# The forms under the names that Python code passes to `register`.
 RUN = FORM_DEQUE
 ITEMS = FORM_ITEMS
 SCORES = FORM_SCORES
@@ -152,6 +154,7 @@ cdef u64 digest_int(object value) except? 0:
     cdef long long small = PyLong_AsLongLongAndOverflow(value, &overflow)
     if not overflow:
         return mixed(IS_INT, <u64>small)
+    # Round up to whole bytes, with one more bit for the sign.
     data = int.to_bytes(value, (int.bit_length(value) + 8) // 8, "little", signed=True)
     return digest_span(PyBytes_AS_STRING(data), len(data), IS_LONG, 0)
 
@@ -236,7 +239,11 @@ cdef u64 digest_dict(object items, int tag, int level) except? 0:
 
 
 cdef u64 digest_deadlines(DeadlineTable table, bint is_date, int level) except? 0:
-    """The deadlines on one clock, which count as a dict of fields and positive times."""
+    """The deadlines on one clock, which count as a dict of fields and positive times.
+
+    `is_date` selects those on the wall clock, which are stored as negative numbers. The others are
+    on the log's clock. The table has a heap of entry numbers for each clock.
+    """
     cdef Py_ssize_t size = table.arrays.heaps[is_date].count, place
     cdef size_t number
     cdef u64 total = 0
@@ -280,6 +287,8 @@ cdef u64 digest_value(object value, int level) except? 0:
         return digest_span(
             <const char*>PyUnicode_DATA(value),
             PyUnicode_GET_LENGTH(value) * PyUnicode_KIND(value),
+            # The tag includes the width (1, 2 or 4), since the same bytes mean other text in
+            # another.
             IS_TEXT * 8 + PyUnicode_KIND(value),
             level,
         )

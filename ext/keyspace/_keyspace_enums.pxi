@@ -69,9 +69,12 @@ cdef object without_enums(object value, StoredContainers stored):
     This visits what `stored.can_store` has visited, or everything if `stored` is None. Those parts
     must have no cycle.
     """
+    # We read the elements from `held`, and write their replacements to `target`.
     target = held = value if isinstance(value, deque) else contents_of(value)
     if stored is None and isinstance(value, deque):  # whose middle is slow to reach
         held = list(value)
+    # Like `can_store`, look at every direct entry of a small container, but descend only into the
+    # chosen ones.
     chosen = None if stored is None else stored.chosen(held)
     names = (
         subscripts_of(held) if chosen is None or len(held) <= sizes.saved_entries_max else chosen

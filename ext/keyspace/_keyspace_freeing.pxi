@@ -17,6 +17,7 @@ def is_slow_to_free(value, /):
     """Whether a stored value is worth freeing in steps."""
     if is_scalar(<PyObject*> value) or category(value) != CONTAINER:
         return False
+    # The survey serves only to count: its budget goes below 0 if the value has too many parts.
     return survey(value, sizes.freed_values_max, sizes.freed_values_max).values_left < 0
 
 
@@ -25,7 +26,7 @@ def free_some(list garbage not None, Py_ssize_t count, /):
     while garbage and count > 0:
         value = garbage.pop()
         count -= 1
-        if refs_of(<PyObject*> value) == 1:
+        if refs_of(<PyObject*> value) == 1:  # only our variable refers to it
             count -= take_apart(value, garbage)
 
 

@@ -6,6 +6,9 @@
 # Unlike a command's digest, this one covers data of any age, which one node may have from the log
 # and another from a snapshot. So it ignores what a snapshot or packing may change: the class of a
 # list or dict, whether a value is a member of an enum, and how a text is split into characters.
+#
+# `digest_value(value, WHOLE)` hashes all of a value, whereas an ordinary digest skips the middle of
+# a long text. A dict's entries are summed, so that their order does not matter.
 
 cdef enum:
     BYTES_PER_VALUE = 128  # so many bytes of text take as long to digest as one more value
@@ -86,7 +89,11 @@ cdef class FullCheck:
 
 
 cdef object rejoined(str text):
-    """A text as it comes back from a snapshot, or None if it cannot be written."""
+    """A text as it comes back from a snapshot, or None if it cannot be written.
+
+    Bytes that are not valid UTF-8 are held as surrogates. If a handler has joined two halves of a
+    character, they come back as that one character.
+    """
     try:
         return text.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape")
     except UnicodeEncodeError:

@@ -10,7 +10,7 @@
 # it, so nobody can tell that it has happened.
 
 cdef enum:
-    BACKGROUND_POSITIONS = 65536  # indexed in a few milliseconds
+    BACKGROUND_POSITIONS = 65536  # entries per background step, which takes a few milliseconds
 
 
 @cython.final
@@ -58,9 +58,11 @@ cdef bint step_towards_next_table(Keyspace data, key, members, Py_ssize_t extra)
 
     cdef bint is_unused = refs_of(<PyObject*> members) == 2  # its owner's reference, and ours
     dict_growth_step(&table.growth, members, sizes.growing_positions_min, extra, is_unused)
+    # No table is being built any more: the dict has got it, or no longer needs it.
     if table.growth.table is NULL:
         del data.next_tables[key]
         return False
+    # `place` is how far we have got in the dict's array of entries.
     return table.growth.place < dict_places(members)
 
 

@@ -47,15 +47,21 @@ cdef class WriteHandler:
             expiring = self.store
 
         stored.words, stored.checker = words, self.checker
+        # Touched keys are recorded if an outcome is being computed, or if this level may have to
+        # undo a change (`keeps_values`).
         tracker.notes.begin(self.outcome.is_open or stored.keeps_values, expiring)
         tracker.name_handler(self.name)
         cdef Runner outer = tracker.enter(tracker.rules().in_write)
         try:
             result = self.run(node, words)
+            # A `node.call` may have removed a container that the handler still holds, as LPOP does
+            # with an emptied list. Later changes to it are lost, so this raises for them.
             if tracker.calls is not None:
                 tracker.calls.check_displaced()
         except BaseException as error:
             tracker.leave(outer)
+            # If data have changed, the error must not invite a retry, and should say that they
+            # stay.
             if self.end(None, error):
                 self.checker.check_error(error)
                 self.checker.note_kept_changes(error)
@@ -88,6 +94,7 @@ cdef class WriteHandler:
             self.check_expiries()
         if self.tracker.notes.replaced_lists is not None:
             self.check_replaced_lists()
+        # Remove the keys that got a deadline in the past, and the deadlines of missing keys.
         if self.tracker.notes.unsettled_deadlines is not None:
             keys = self.tracker.notes.unsettled_deadlines
             self.tracker.notes.unsettled_deadlines = None
@@ -95,6 +102,7 @@ cdef class WriteHandler:
 
         refusal = None
         try:
+            # These hold the keys whose containers were assigned, fetched, or marked for a survey.
             if stored.placed or stored.fetched or stored.unsurveyed:
                 stored.handler = self.name
                 stored.touched_keys = touched
@@ -115,7 +123,7 @@ cdef class WriteHandler:
                 stored.store_enums(self.data)
             if touched:
                 changes = digest_changes(touched, stored, self.data, self.deadlines)
-                self.outcome.word += changes
+                self.outcome.word += changes  # `word` is the running command's digest
             stored.words = stored.shared_ids = stored.used_keys = stored.touched_keys = None
             if (changes or has_written) and refusal is not None:
                 self.checker.note_kept_changes(refusal)

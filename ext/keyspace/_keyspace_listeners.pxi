@@ -26,7 +26,7 @@ cdef class KeyListeners:
     cdef dict watched  # has the keys whose changes are reported to `watcher`, or is None
     cdef object watcher
     cdef dict seen  # has every touched key, or is None
-    cdef bint sees_fetched
+    cdef bint sees_fetched  # whether `seen` also gets the keys of fetched containers
     cdef bint saw_all  # any key may have changed
 
     def __cinit__(self):
@@ -122,6 +122,7 @@ cdef class KeyListeners:
         return 0
 
     cdef int wake_all(self) except -1:
+        """Count every awaited key as touched, so that all blocked clients try again."""
         if self.asked is not None:
             self.hits.update(dict.fromkeys(self.asked))
         return 0

@@ -3,6 +3,9 @@
 # The tracker adds a note at each access. When the handler ends, `WriteHandler` uses the notes to
 # digest its changes, to clean up deadlines, and to warn of likely mistakes. Most runs need few of
 # these collections, so each is None until it is used.
+#
+# An *undo* puts a container's old contents back if the handler has left an unstorable value in it.
+# It verifies them against the digest that the container had when it was fetched.
 
 
 @cython.final
@@ -23,7 +26,9 @@ cdef class WriteNotes:
     cdef dict first_digests  # the digests that False has overwritten there, for an undo
     cdef dict unsettled_deadlines  # keys that got a deadline in the past, or while missing
     cdef set dropped_expiries  # keys whose deadlines an assignment has removed
-    cdef object expiring  # the store, if expired keys were left in it when the run began
+    # A log entry removes only so many expired keys. If some were left when the run began, this is
+    # the store, which removes each before the handler uses it. Otherwise it is None.
+    cdef object expiring
 
     # Only levels before `rules.HELD_CONTAINERS` need these two.
     cdef set long_lists  # keys whose lists the handler has got as deques

@@ -11,13 +11,16 @@
 #   a plain handler      the keys that it has changed, as they are when it returns
 #
 # Whether the command failed counts too. Its reply and the text of its error do not.
+#
+# In this file, `word` alone usually means a digest of 64 bits, and `log` is a list of digests, not
+# the Raft log. A digest at the depth WHOLE leaves nothing out; one at depth 0 samples large values.
 
 include "_keyspace_depth.pxi"
 
 cdef enum:  # what a checked command runs
     RUNS_MACHINE = 1
     RUNS_HANDLER = 2
-    RUNS_BUILT_IN = 3
+    RUNS_BUILT_IN = 3  # one of our commands, such as EVAL with its script
 
 MACHINE = RUNS_MACHINE
 HANDLER = RUNS_HANDLER
@@ -131,7 +134,7 @@ cdef class OutcomeHandler:
         """Run the handler."""
         cdef Outcome outcome = self.outcome
         cdef bint has_failed = True
-        cdef depth_t depth = depth_reset()
+        cdef depth_t depth = depth_reset()  # so that all nodes hit the recursion limit alike
         outcome.is_open, outcome.word, outcome.subject = True, self.start, None
         try:
             result = self.run(node, words)
@@ -147,14 +150,19 @@ cdef class OutcomeHandler:
 cdef u64 digest_changes(
     dict touched, StoredContainers stored, Keyspace data, Deadlines deadlines
 ) except? 0:
-    """The digest of what a plain handler has changed; see `WriteNotes.touched_keys`."""
+    """The digest of what a plain handler has changed.
+
+    For each key, `touched` has True if it was assigned, False if it was changed in another way, or
+    else the digest that its container had when it was fetched. A key is *faulty* if it is known to
+    hold an unstorable value.
+    """
     cdef u64 total = 0
     cdef u64 now
     cdef PyObject* found
     for key, before in touched.items():
         found = PyDict_GetItemWithError(data, key)
         if found is NULL:
-            now = 1
+            now = 1  # stands for a removed key
         elif before is True and not stored.is_faulty(key, <object> found):
             # A faulty value may contain itself, and so must not be digested without limits.
             now = stored_digest(<object> found, True, WHOLE)
@@ -181,6 +189,9 @@ cdef u64 named_entries(object value, StoredContainers stored, int level, int lev
     """The digest of the entries that the command's words name, in dicts too large to digest.
 
     `PRICE tea 100` most likely changes `data["prices"]["tea"]`, so that entry counts.
+
+    `level` is the depth of nesting, on which the size limit of an ordinary digest depends. It
+    restarts at 0 for a named entry, which gets its own digest. `levels_left` ends the recursion.
     """
     cdef u64 total = 0
     cdef u64 inner

@@ -40,6 +40,8 @@ def pack_as(kind, int code, /):
         _kinds[code] = kind
     if _forms.get(kind) != FORM_TREE:
         _forms_by_code[<unsigned char> code] = IS_DICT if kind is dict else _forms.get(kind, 0)
+    # Any dict or list of texts is a valid value of these types, so the snapshot's reader may pack
+    # it without decoding it.
     if kind is dict or _forms.get(kind) in (FORM_DEQUE, FORM_ITEMS):
         _entry.load_packed(code, kind is dict)
 
@@ -74,6 +76,7 @@ cdef object unpack(object packed, bint keeps_raw=False):
     """Unpack a value into a new object. With `keeps_raw`, a hash or list may get raw texts."""
     cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (IS_DICT, FORM_DEQUE)
     kept = packed  # the data may drop it: Python 3.10 and 3.11 collect garbage while it is read
+    # The second argument is the depth at which texts may stay raw; 1 means the direct elements.
     code, plain = _unpack(kept, 1 if keeps_raw and is_raw_form else NO_DEPTH)
     kind = _kinds.get(code)
     if kind is None:
@@ -98,7 +101,7 @@ cdef object unpack(object packed, bint keeps_raw=False):
 
 
 cdef object packed_plain(int code, object plain):
-    """Pack a value from its snapshot form. Returns None if it should be thawed instead."""
+    """Pack a value from its snapshot form. Returns None if the caller must build the object."""
     cdef Py_ssize_t cost = sizes.packed_cost_max, at
     kind = _kinds.get(code)
     if type(plain) is not (dict if code == _codes[dict] else list):
@@ -109,6 +112,7 @@ cdef object packed_plain(int code, object plain):
         return None
 
     if kind is not None and _forms[kind] == FORM_SCORES:
+        # Members alternate with scores. Views trust them to be texts and floats other than NaN.
         if len(plain) % 2:
             return None
         for at in range(0, PySequence_Fast_GET_SIZE(plain), 2):

@@ -111,11 +111,12 @@ cdef bint takes_raw(Keyspace data, object key) except -1:
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found is NULL or is_packed(found) or not _has_exposed:
         return data.keeps_raw
+    # Any reference besides the keyspace's may be the program's.
     return data.keeps_raw and refs_of(found) == 1 and key not in data.exposed
 
 
 cdef int adapt_words(Keyspace data, object key, object words) except -1:
-    """Implements `Keyspace.adapt`."""
+    """Decode a command's raw words in place, unless the container at `key` may take them."""
     if PyList_Check(words) and not takes_raw(data, key):
         decode_elements(words)
     return 0
@@ -123,6 +124,7 @@ cdef int adapt_words(Keyspace data, object key, object words) except -1:
 
 cdef object packed_raw(RawText text):
     """Copy a raw text's bytes into a packed string, behind a msgpack header."""
+    # The header is a type byte, and the length in two or four bytes, big-endian.
     cdef int at, header = 3 if text.size <= 0xFFFF else 5
     if text.size <= 0xFF:
         return _pack(_codes[str], text)
@@ -145,11 +147,15 @@ def raw_string(stored, /):
 
 
 cdef u64 raw_digest(RawText text, int level) except? 0:
-    """The digest of a raw text's str."""
+    """The digest of a raw text's str.
+
+    `level` is the depth of nesting. If it is negative, the whole text counts. Otherwise a long text
+    counts only by its length and END_BYTES at each end, and the result is cached.
+    """
     if level < 0:
         return digest_value(str(text), level)
     if not text.digest:
-        text.measure()
+        text.measure()  # sets the `length` and the `width` per character that its str would have
         if text.length * text.width <= WHOLE_BYTES_MAX:
             text.digest = digest_value(str(text), level)
         else:
@@ -164,6 +170,7 @@ cdef u64 digest_of_ends(RawText text) except? 0:
     cdef str head = "", tail = ""
 
     # A cut through a character leaves up to three wrong ones there.
+    # A character may take several bytes, so decode a quarter more until we have enough.
     while min(len(head), len(tail)) < count + 3:
         size = min(size + size // 4, text.size)
         head = word_text(text.data, size)
@@ -173,5 +180,6 @@ cdef u64 digest_of_ends(RawText text) except? 0:
     # one may be in the middle, so we append one as wide, beyond the bytes that are digested.
     widest = "\xff" if text.width == 1 else "\uffff" if text.width == 2 else "\U0010ffff"
     ends = "".join([head[:count], tail[len(tail) - count:], widest])
+    # Start from the same type tag and size as `digest_value` does for a str.
     cdef u64 state = mixed(IS_TEXT * 8 + text.width, <u64> (text.length * text.width))
     return digest_bytes(PyUnicode_DATA(ends), 2 * END_BYTES, state)

@@ -2,12 +2,15 @@
 #
 # The keyspace can refuse `data["a"] = 1`, but does not see `data["a"].append(1)`. So such code gets
 # copies of containers, and an error afterwards if it has changed one. Within a command, a key
-# always gives the same copy.
+# gives the same copy each time, up to a limit on the number of keys.
 #
 # Copying a large value for each read would be too slow. So a read gets the stored containers of
 # such a value, and its changes to those are not undone.
 #
 # The caller holds the data lock, and calls `end` on the copies even if the code raises.
+#
+# A change is noticed by comparing digests from before and after. That takes time, so only some runs
+# of a read handler are checked. In the others, a change to a copy is silently dropped.
 
 cdef enum:
     CHECK_EVERY = 16  # one in this many runs of a read handler is checked
@@ -30,6 +33,7 @@ cdef class ReadCopies:
         if key in self.by_key:
             return self.by_key[key]
         copy = copy_of(list_of(value) if is_short_list(value) else value, &left, self.copier)
+        # Beyond this limit, copies are not remembered, and each fetch makes a new one.
         if PyDict_Size(self.by_key) < sizes.digested_keys_max:
             self.by_key[key] = copy
             # `data.items()` may have digested the original already. A copy of another type has

@@ -150,6 +150,10 @@ cdef int separate(
     """Replace the shared parts of the container at `key` with copies. It must have no cycle.
 
     This visits the entries that `stored` chooses, or all of them if that is None.
+
+    `ignored_ids` has the ids of the command's result and words, whose references are temporary.
+    `copier` copies the types other than list, dict and tuple. A tuple is copied whole, since its
+    parts cannot be replaced.
     """
     value = data.live(key)
     if type(value) is tuple:
@@ -219,6 +223,7 @@ def separate_shared(Keyspace data not None, key, copier, /):
         return False
 
     # A handler's own check misses a shared container that it has moved to another database.
+    # `tracks_holds` is true from the level on at which we copy it here.
     cdef bint is_plain = kind_of(found) == &PyDict_Type or kind_of(found) == &PyList_Type
     if is_plain and refs_of(found) > 1 and data.tracker.stored.tracks_holds:
         data.put(key, copied(<object> found, copier))

@@ -41,6 +41,7 @@ cdef bint round_trips(object text) except -1:
     if kind == 1:
         return True
     for at in range(PyUnicode_GET_LENGTH(text)):
+        # The mask matches the surrogates, U+D800 to U+DFFF.
         found |= ((narrow[at] if kind == 2 else wide[at]) & 0xFFFFF800u) == 0xD800
     return not found or escaped_round_trips(text)
 
@@ -56,6 +57,7 @@ cdef int category(object value) except -1:
     if kind == &PyFloat_Type or kind == &PyBytes_Type or value is None:
         return SCALAR
     if kind == &PyLong_Type:
+        # msgpack has signed and unsigned ints of 64 bits: from -2**63 to 2**64 - 1.
         PyLong_AsLongLongAndOverflow(value, &overflow)
         return (
             SCALAR if overflow == 0 or (overflow > 0 and value.bit_length() <= 64) else UNSTORABLE
@@ -139,6 +141,7 @@ cdef inline bint is_latin1(PyObject* value) noexcept:
 cdef bint is_number(str word) except -1:
     """Whether a word such as "42" may stand for an int key of a dict."""
     cdef Py_ssize_t size = PyUnicode_GET_LENGTH(word)
+    # Up to 19 digits always fit into 64 bits.
     return 0 < size < 20 and u"0" <= word[0] <= u"9" and word.isdecimal()
 
 
@@ -177,7 +180,7 @@ cdef object copy_of(object value, Py_ssize_t* left, object other):
         return str(value)
     if is_scalar(<PyObject*> value) or is_enum(value) or is_tagged_scalar(value):
         return value
-    if left[0] < PY_SSIZE_T_MAX:
+    if left[0] < PY_SSIZE_T_MAX:  # the maximum means that there is no budget
         left[0] -= len(value) if category(value) == CONTAINER else 1
         if left[0] < 0:
             return value

@@ -3,6 +3,8 @@
 # Commands address a string by byte, but a str is indexed by character, and neither str nor bytes
 # can be changed. A packed string is a msgpack header followed by the raw bytes, so STRLEN, GETRANGE
 # and APPEND can work on it directly, in time that does not depend on its length.
+#
+# A keyspace whose `warm_max` is negative packs nothing, and its strings are not changed in place.
 
 cdef extern from "packed_value.h":
     ctypedef struct packed_value:
@@ -36,6 +38,7 @@ cdef inline int header_size(PyObject* value) noexcept:
         return 5
     if lead == STR_16 or lead == BIN_16:
         return 3
+    # A FIXSTR has its length in the low five bits of its only header byte, so True serves as 1.
     return 2 if lead == STR_8 else lead & 0xE0 == FIXSTR
 
 
@@ -81,7 +84,7 @@ cdef class StringView:
 
 
 cdef StringView view_of(Keyspace data, object key):
-    """Implements `Keyspace.view`."""
+    """The bytes of the value at `key`, or None unless it is a str or bytes, packed or not."""
     cdef PyObject* found = PyDict_GetItemWithError(data, key)
     if found is NULL:
         return None
@@ -127,6 +130,7 @@ cdef packed_value* enlarged(Keyspace data, object key, size_t size) except NULL:
     """
     cdef PyObject* old = PyDict_GetItemWithError(data, key)
     cdef size_t step = 1
+    # Find the largest power of two up to size / 8. Setting all bits below it rounds the size up.
     while step * 16 <= size:
         step *= 2
 
@@ -144,7 +148,10 @@ cdef packed_value* enlarged(Keyspace data, object key, size_t size) except NULL:
 cdef int patch_packed(
     Keyspace data, object key, Py_ssize_t offset, bytes patch, bint as_text
 ) except -1:
-    """Overwrite part of the unshared packed string at `key`, padding it with zeros if needed."""
+    """Overwrite part of the unshared packed string at `key`, padding it with zeros if needed.
+
+    The result unpacks as a str if `as_text`, and otherwise as bytes.
+    """
     cdef packed_value* held = <packed_value*> PyDict_GetItemWithError(data, key)
     cdef int at, old_header = header_size(<PyObject*> held)
     cdef Py_ssize_t old_size = held.size - old_header
@@ -175,7 +182,11 @@ cdef inline bint is_ascii(object value) noexcept:
 
 
 cdef u64 stored_digest(object value, bint as_bytes, int level) except? 0:
-    """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form."""
+    """The digest of a stored value, packed or not. `as_bytes` digests a str by its UTF-8 form.
+
+    That needs no unpacking. Without it, a str counts as it lies in memory, as old digests require.
+    `level` is the depth of nesting; if it is negative, no part of a long value is skipped.
+    """
     cdef StringView view
     kind = type_of(<PyObject*> value)
     if kind is bytes or (as_bytes and (kind is str or kind is RawText) and not is_ascii(value)):

@@ -70,7 +70,8 @@ cdef class KeyTracker:
     # While a node runs, only its serving thread may change the data, and only in a command.
     cdef unsigned long owner  # that thread, or 0
     cdef object is_in_programs  # returns whether that thread is in a program's task or callback
-    cdef public bint is_applying  # it applies an entry or a snapshot, so there is no need to ask
+    # True while that thread applies an entry or a snapshot. `is_in_programs` is then skipped.
+    cdef public bint is_applying
 
     # The plain handler that is running.
     cdef readonly object handler  # its name, or None
@@ -187,7 +188,8 @@ cdef class KeyTracker:
         if self.calls is None:
             self.calls = make_run(node, self.rules().is_in_write_handler)
         cdef Runner outer = self.enter(self.rules().in_call)
-        cdef bint was_on = self.guard.switch(False)  # the gate checks the command instead
+        # A built-in command declares its keys, and `_commands.gate` checks their slot beforehand.
+        cdef bint was_on = self.guard.switch(False)
         try:
             return self.calls.perform(words)
         finally:
@@ -199,6 +201,7 @@ cdef class KeyTracker:
         return key in self.stored.fetched or key in self.stored.placed
 
     cdef inline bint tracks_holds(self) noexcept:
+        """Whether a write handler is running, at a level at which `hold` records its lists."""
         return self.stored.tracks_holds and self.in_write_handler()
 
     cdef inline int hold(self, object value) except -1:
@@ -221,7 +224,10 @@ cdef class KeyTracker:
         return PyDict_Size(self.held_lists) > 0 and <size_t> <void*> items in self.held_lists
 
     def confirm_no_expiry(self, key, /):
-        """The running handler has said that this key is not to expire, so it needs no warning."""
+        """Cancel the warning that an assignment has removed this key's deadline.
+
+        The handler has called `clear_ttl`, so it means the key not to expire.
+        """
         self.notes.forget_dropped_expiry(key)
 
     # Before a key is used. A write handler must not see one that has expired.
@@ -239,7 +245,10 @@ cdef class KeyTracker:
         self.expire(key)
 
     def review_deadline(self, key, /):
-        """Have the store look at this key's deadline when the running write handler returns."""
+        """Have the store look at this key's deadline when the running write handler returns.
+
+        The store then removes the key if it has expired, or the deadline if the key is missing.
+        """
         if self.in_write_handler():
             self.notes.note_unsettled_deadline(key)
 
@@ -378,6 +387,7 @@ cdef class KeyTracker:
 
         if not (self.digest.is_on or self.rules().is_in_write_handler):
             return 0
+        # Digesting so many values would take too long, so only the command's name is digested.
         if PyDict_Size(data) > sizes.walked_keys_max:
             self.digest.note_overflow()
             return 0

@@ -33,7 +33,7 @@ cdef extern from "Python.h":
 
 cdef enum:
     VIEW_COST = 16  # of opening a view, in scanned elements
-    SCORE_BYTES = 9
+    SCORE_BYTES = 9  # msgpack's type byte and a double
     # First bytes of msgpack values
     FIXMAP = 0x80
     FIXARRAY = 0x90
@@ -206,7 +206,7 @@ cdef class PackedView:
     cdef list listed(self, Py_ssize_t start, Py_ssize_t stop, bint in_pairs, bint backwards):
         """The first element of each entry in a slice, or both elements if `in_pairs`."""
         cdef Py_ssize_t count = PySlice_AdjustIndices(self.count, &start, &stop, 1), done, place
-        cdef list found = PyList_New(count << in_pairs)
+        cdef list found = PyList_New(count << in_pairs)  # the shift doubles the count for pairs
         cdef Cursor at = self.entry(start)
         for done in range(count):
             place = (count - 1 - done if backwards else done) << in_pairs
@@ -357,7 +357,11 @@ cdef class PackedSet(PackedView):
         return member
 
     cdef int replace_with_last(self, Cursor at) except -1:
-        """Remove a member as `RedisSet` does, since the order is part of the state."""
+        """Remove a member by moving the last one into its place.
+
+        `RedisSet` does the same. The order decides what SPOP takes, so it must not depend on
+        packing.
+        """
         cdef Cursor last = self.entry(self.count - 1), behind = after_text(at)
         cdef Py_ssize_t last_bytes = self.end - last
         cdef unsigned char* gap
@@ -454,6 +458,7 @@ cdef class PackedSortedSet(PackedView):
 
     def place_of_key(self, str key not None, bint above, /):
         """The rank of a lexical bound, among the members that have the lowest score."""
+        # The caller passes the bound with one character for each of its bytes.
         data = key.encode("latin-1")
         cdef Text text = Text(<Cursor> PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
         return self.place_of(score_at(after_text(self.first)), &text, above) if self.count else 0
@@ -465,6 +470,7 @@ cdef class PackedSortedSet(PackedView):
         cdef double own
         for place in range(self.count):
             own = score_at(after_text(at))
+            # At an equal score, the comparison must be at least 0, or with `above` at least 1.
             if own > score or own == score and (
                 0 if member is NULL else compare_texts(text_at(at), member[0])
             ) >= <int> above:
@@ -534,6 +540,8 @@ cdef Py_ssize_t attach(PackedView view, object packed) noexcept:
     """
     cdef packed_value* held = <packed_value*> packed
     cdef Cursor at = held.data
+    # Up to 15 elements are counted in the low bits of the type byte, and more in the next two
+    # bytes. A packed collection is too small to need a longer header.
     cdef bint is_short = at[0] < ARRAY_16
     cdef Py_ssize_t length = at[0] & 0x0F if is_short else at[1] << 8 | at[2]
     at += 1 if is_short else 3
@@ -570,6 +578,7 @@ cdef PackedView open_view(
     # A large and busy value is better unpacked, but we keep no statistics per key. Instead, all
     # views add their work to one counter, and the value that makes it overflow is unpacked. That is
     # most likely one that causes much of the work. This also bounds the work of one command.
+    # Each word after the name and the key may cause one scan, and add one element.
     count = PySequence_Fast_GET_SIZE(words)
     data.scanned += (VIEW_COST + elements + count) * max(count - 2, 1)
     if data.scanned > sizes.view_elements_max:

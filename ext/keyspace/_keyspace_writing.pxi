@@ -73,7 +73,7 @@ cdef class StoredContainers:
     cdef dict fetched  # key -> the old contents of its container; see `back_up`
     cdef dict lengths  # key -> the old length of that container
     cdef object taken  # the last container that was popped
-    cdef readonly object words
+    cdef readonly object words  # of the running command
     cdef object checker  # the handler's `ValueChecker`, or None if we only test a value
     cdef object handler  # the handler's name
     cdef Py_ssize_t revisits  # visits that count against REVISITS_MAX
@@ -82,21 +82,21 @@ cdef class StoredContainers:
     cdef bint is_partial  # a container is too large for `can_store` or a digest to see all of it
     cdef bint takes_enums  # whether members of enums are allowed, if there is no checker
     cdef bint has_enums  # `can_store` has accepted a member of an enum
-    cdef dict with_enums  # key -> whether all of its container was visited
+    cdef dict with_enums  # key with members of enums -> whether all of its value was visited
     cdef dict unsurveyed  # has the keys whose containers were visited only in part, or not at all
     cdef list used_keys  # the placed and fetched keys, for `warn_if_stored_twice`
     cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
 
     # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_commands.state.undo`.
-    cdef dict touched_keys
-    cdef dict first_digests
-    cdef bint has_written_by_call
+    cdef dict touched_keys  # key -> its digest when fetched, or a bool once it was written
+    cdef dict first_digests  # the digests that False has replaced there
+    cdef bint has_written_by_call  # whether the handler has run a write with `node.call`
 
     # The store sets these by its level; see `_commands.state.rules`.
-    cdef public bint surveys  # SEPARATE_PARTS
-    cdef public bint keeps_values  # KEPT_VALUES
-    cdef public bint takes_scalars  # TAGGED_SCALARS
-    cdef public bint tracks_holds  # HELD_CONTAINERS
+    cdef public bint surveys  # SEPARATE_PARTS: check 2 above is made
+    cdef public bint keeps_values  # KEPT_VALUES: unstorable values are never just deleted
+    cdef public bint takes_scalars  # TAGGED_SCALARS: tagged scalars are storable
+    cdef public bint tracks_holds  # HELD_CONTAINERS: checks follow values that commands move
 
     cdef readonly dict unchecked  # key -> the handlers that fetched it since its last full check
 
@@ -137,6 +137,7 @@ cdef class StoredContainers:
             return value
         if kind == UNSTORABLE and is_top_key(key) and is_enum(value) and self.accept_enum():
             return scalar_of(value)
+        # The slow path raises the error, unless the value is a str that it can make storable.
         return self.checker.settle(key, value)
 
     cdef object without_field_ttls(self, object fields):
@@ -145,7 +146,7 @@ cdef class StoredContainers:
         A hash that the handler has just popped is changed in place, since it may go on using it.
         """
         if self.tracks_holds and fields is self.taken:
-            fields.persist(fields)
+            fields.persist(fields)  # removes the deadlines of all its fields
             return fields
         return dict(fields)
 
@@ -207,6 +208,7 @@ cdef class StoredContainers:
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or (kind_of(found) != &PyDict_Type and kind_of(found) != &PyList_Type):
             return False
+        # One new entry never counts as growth, since `chosen` includes the newest.
         cdef Py_ssize_t length_max = max(sizes.visited_entries_max, size + 1 + size // 8)
         return len(<object> found) > length_max and self.checker.checks_growth()
 
@@ -274,6 +276,7 @@ cdef class StoredContainers:
 
         if depth >= NESTED_MAX or self.revisits > REVISITS_MAX:
             return False
+        # The last two tests are the depth and the size beyond which a digest skips entries.
         if size > sizes.saved_entries_max or depth >= LEVELS or size > limit_at(depth):
             self.is_partial = True
         if held is not value and not is_large and has_tagged_scores(value):
@@ -299,6 +302,7 @@ cdef class StoredContainers:
             if refs_of(<PyObject*> one) > holders or has_field_ttls(one):
                 self.note_shared(one)
             elif self.checker is not None:
+                # Stored values have no cycles, so the garbage collector need not walk them.
                 hide_from_collector(one)
             if not self.can_store(one, depth + 1, whole):
                 return False
@@ -308,6 +312,7 @@ cdef class StoredContainers:
         """Note a container that something else refers to, such as the key's old value."""
         cdef bint needs_copy = type(container) is not tuple or has_container(container)
         self.is_shared |= needs_copy
+        # Older levels count every shared container against the limit, even on its first visit.
         if not self.surveys or (needs_copy and self.is_revisited(container)):
             self.revisits += 1
         return 0
@@ -405,6 +410,9 @@ cdef class StoredContainers:
         for key in shared or ():
             ignored_ids = self.temporary_ids(result)
             value = PyDict_GetItemWithError(data, key)
+            # Copy the whole value if it is a tuple, which cannot be changed, or if it was assigned
+            # and has a reference besides the keyspace's one. Otherwise copy only its shared parts:
+            # among all entries of a new value, or the chosen ones of an old value.
             if kind_of(value) == &PyTuple_Type or (
                 key in self.placed and is_held_elsewhere(value, 1, ignored_ids)
             ):
@@ -458,6 +466,8 @@ cdef class StoredContainers:
         reason = ""
         if found.has_unstorable and found.values_left >= 0:
             reason = self.checker.report_unstorable(key, <object> value)
+        # Older levels have just deleted the part that they reported. If it is still there, it may
+        # be a cycle, which `separate` must not meet.
         cdef bint is_left_unstorable = found.has_unstorable and (self.keeps_values or not reason)
         if found.values_left < 0 or is_left_unstorable:
             self.check_later(key)
@@ -558,6 +568,8 @@ cdef class StoredContainers:
             self.check_later(key)
             return UNSTORABLE
 
+        # A full check also compares the nodes, which a survey does not. So a value that may have
+        # changed in place needs one, even if we have just visited all of it.
         if self.is_partial and (not is_new or key in self.fetched):
             self.check_later(key)
         if self.is_partial and not is_new:

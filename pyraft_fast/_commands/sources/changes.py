@@ -150,6 +150,8 @@ def indirect_writes(names: Names, variable: Variable, uses: list[Place]) -> Iter
         is_getter = any(isinstance(binding, FUNCTIONS) for binding in alias.bindings)
         for module, use in names.uses(alias):
             chain = chain_from(module, use)
+            # The alias must be followed by something, as in `eu["books"] = 7`, to change the
+            # object.
             if len(chain) > 1 and is_written(module, use):
                 yield module, use
                 continue
@@ -197,5 +199,6 @@ def _values(variable: Variable) -> list[ast.AST]:
 def _is_own_object(names: Names, variable: Variable) -> bool:
     """Whether the variable holds an instance of one of the program's classes."""
     calls = [value for value in _values(variable) if isinstance(value, ast.Call)]
+    # `lineage` lists a class and its bases, and gives those of libraries as strings.
     classes = [kind for call in calls for kind in names.lineage(variable.module, call.func)]
     return any(not isinstance(kind, str) for kind in classes)

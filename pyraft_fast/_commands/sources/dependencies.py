@@ -107,8 +107,8 @@ class Dependencies:
 
     def __init__(self, names: Names) -> None:
         self._names = names
-        self._checksums: set[int] = set()
-        self._by_name: dict[str, set[int]] = {}
+        self._checksums: set[int] = set()  # one for each distinct piece of counted source
+        self._by_name: dict[str, set[int]] = {}  # the same, by the label that messages use
         self._definitions: set[Definition] = set()
         self.guesses: set[str] = set()  # what counts only because it may matter, for a message
         self._seen: set[Hashable] = set()  # work that is done, so that cycles end
@@ -127,6 +127,7 @@ class Dependencies:
             for search in searches:
                 search()
             self._follow_names()
+        # A sum ignores the order of the pieces. The rest maps it to the range 1 to 2**32 - 1.
         return sum(self._checksums) % (2**32 - 1) + 1
 
     def named_checksum(self) -> int:
@@ -141,7 +142,8 @@ class Dependencies:
         Call `checksum` first.
         """
         sums = {name: sum(checksums) for name, checksums in self._by_name.items()}
-        for definition in self._definitions:  # Several modules may have the same one.
+        # A set holds equal definitions from several modules only once, so add each of them too.
+        for definition in self._definitions:
             sums[definition.name] += definition.checksum
         return sums
 
@@ -224,7 +226,7 @@ class Dependencies:
     # Pieces of source
 
     def _add_places(self, places: Iterable[Place], guess: str = "") -> None:
-        """Queue statements or expressions to be counted, each with its position in its module.
+        """Queue statements or expressions to be counted, numbered in order within each module.
 
         The position matters because `FEE = 1; FEE = 2` differs from `FEE = 2; FEE = 1`. If the
         places are a guess, `guess` describes them for the user's warning.
@@ -233,6 +235,7 @@ class Dependencies:
         for module, node in places:
             positions[module] += 1
             self._steps.append(partial(self._add_place, module, node, positions[module], guess))
+            # A call without arguments, or source that counts anyway, is not worth a warning.
             is_bare_call = isinstance(node, ast.Call) and not (node.args or node.keywords)
             if guess and not (is_bare_call or self._is_counted(module, node)):
                 self.guesses.add(guess)
@@ -276,6 +279,7 @@ class Dependencies:
         """Count a class's header and fields. Most methods wait until counted source names them."""
         if not self._is_new("class", node):
             return
+        # The libraries from which this class inherits. `lineage` gives their classes as strings.
         bases = {
             package(base) for base in self._names.lineage(module, node) if isinstance(base, str)
         }
@@ -325,6 +329,8 @@ class Dependencies:
         """Follow what a node names, and return what to spell in its place."""
         match node:
             case ast.FunctionDef() | ast.AsyncFunctionDef():
+                # Leave out pyraft-fast's own decorators, whose options `source_of` gets as
+                # `declarations`. The tree is cached, so we change a copy.
                 node = copy.copy(node)
                 node.decorator_list = [
                     one for one in node.decorator_list if not self._is_ours(module, one)
@@ -333,9 +339,11 @@ class Dependencies:
                 return None  # what it imports counts where it is used
             case ast.Call(ast.Name("getattr"), [holder, ast.Constant(str(name)), *default]):
                 self._attributes.add(name)
+                # A literal name is as good as `holder.name`. Returning "getattr" as text keeps it
+                # from being visited as a name, which would make all members count.
                 return ["getattr", holder, name, default]
             case ast.Call(callee) if self._names.makes_node(module, callee):
-                return "node"
+                return "node"  # its arguments, such as the node's id, must not count
             case ast.Name(name) | ast.Attribute(_, name):
                 return self._visit_name(module, node, name)
             case ast.arg(annotation=ast.expr() as hint) | ast.AnnAssign(annotation=hint):
@@ -352,6 +360,7 @@ class Dependencies:
                 self._searches.append(partial(self._add_node_member, name))
             return node
 
+        # Code that only writes to an object, as in `SEEN.add(x)`, does not depend on its contents.
         is_read = not changes.is_written(module, node)
         for target in targets:
             self._add_target(module, target, is_read)
@@ -497,6 +506,7 @@ class Dependencies:
     def _add_wrapping(self, variable: Variable) -> None:
         """Count the calls that take a function as an argument, such as `partial(pay, fee=3)`."""
         uses: Iterable[Place] = self._names.uses(variable)
+        # We cannot resolve `shop.pay` to a method, so any mention of its name in the module counts.
         if isinstance(variable.scope, ast.ClassDef):
             uses = [
                 (variable.module, use) for use in variable.module.mentions.get(variable.name, ())
@@ -575,5 +585,6 @@ def _conditions(module: SourceModule, node: ast.AST) -> list[object]:
         if parent is None or isinstance(parent, DEFINITIONS):
             break
         if isinstance(child, (ast.stmt, ast.match_case)) and parent is not module.tree:
+            # The flag tells the `else` branch from the body, since both have the same header.
             found += [_header(parent), child in getattr(parent, "orelse", ())]
     return found

@@ -31,7 +31,7 @@ class HandlerSource(NamedTuple):
     """The fingerprints of a handler. They are 0 if its source is not available."""
 
     checksum: int  # nodes compare this at agreement level 9
-    named_checksum: int  # and this from level 10 on
+    named_checksum: int  # and from level 10 on this, which also ties each source to its name
     checksums_by_name: dict[str, int]  # lets a message say which definition differs
     guesses: list[str]  # describes the source that counts only because it may matter
 
@@ -43,10 +43,14 @@ def source_of(handler: Callable[..., object], declarations: object) -> HandlerSo
     count by their `ascii()` text, which must be the same on every node.
     """
     layers = _layers(handler)
+    # The package of the function behind the wrappers belongs to the program, wherever it is
+    # installed.
     underlying = next(iter(unwrapped(handler)), handler)
     names = names_of(package(getattr(underlying, "__module__", None)))
 
     functions = [layer for layer in layers if type(layer) is FunctionType]
+    # The innermost function comes first. Its source includes its decorators, so their wrappers
+    # usually count already when their turn comes.
     places = [_definitions(names, function) for function in reversed(functions)]
     # A partial, or a library's function, may hold arguments that appear in none of these trees.
     is_wrapped = not all(places) or any(type(layer) is partial for layer in layers)
@@ -93,7 +97,7 @@ def _count(
 
 def _layers(handler: object) -> list[Any]:
     """A handler and all that it wraps, outermost first."""
-    layers = [bare(handler)]
+    layers = [bare(handler)]  # `bare` removes our own wrapper from a built-in command
     for layer in layers:  # the list grows while we loop
         for inner in _inside(layer):
             if len(layers) < LAYERS_MAX and not any(inner is known for known in layers):

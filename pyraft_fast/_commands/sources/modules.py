@@ -25,6 +25,8 @@ from typing import Final, NamedTuple, TypeAlias
 from pyraft_fast._commands.fingerprint import file_of, parse_source
 
 MODULES_MAX: Final = 10_000  # in the cache of sources
+# Matches `from a.b`, or `import (...)` over several lines, whose comments may contain ")", or
+# `import a, b` with any continuation lines. A false match only costs the time to parse a module.
 IMPORT: Final = re.compile(r"from +[\w.]+|import *\((?:#.*|[^)])*|import (?:\\\n|.)*")
 FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
 DEFINITIONS: Final = (*FUNCTIONS, ast.ClassDef)
@@ -135,6 +137,7 @@ class SourceModule:
             parent = self.parents.get(child)
             is_parameter = isinstance(node, ast.arg) and child is self.parents[node]
             if isinstance(parent, (*DEFINITIONS, ast.Lambda)):
+                # Only parameters and the body are inside. A lambda's body is one expression.
                 if is_parameter or isinstance(child, ast.stmt) or child is parent.body:
                     yield parent
             elif isinstance(parent, COMPREHENSIONS):
@@ -165,6 +168,8 @@ class SourceModule:
 
     def imported_from(self, node: ast.ImportFrom) -> str:
         """The full name of the module in `from ... import`."""
+        # `node.level` counts the leading dots. One means this package, and each further one its
+        # parent.
         parts = [self.package.rsplit(".", node.level - 1)[0]] if node.level else []
         return ".".join(filter(None, [*parts, node.module]))
 
@@ -228,6 +233,7 @@ def load(name: str, path: str) -> SourceModule:
 
 @lru_cache(maxsize=MODULES_MAX)
 def _load(name: str, path: str, imported: object) -> SourceModule:
+    """Read a module. `imported` is its module object, or None if it has not been imported."""
     package = name if Path(path).stem == "__init__" else name.rpartition(".")[0]
     try:
         if Path(path).is_file():

@@ -37,9 +37,9 @@ from pyraft_fast._commands.sources.modules import (
     path_of,
 )
 
-FILES_MAX: Final = 2_000  # that count as the program's own
+FILES_MAX: Final = 2_000  # `files_checksum` ignores any further files
 NODE_MAKERS: Final = ("RaftNode", "make_default_node")
-NODE_CLASS: Final = re.compile(r"class \w+\([^)]*RaftNode")
+NODE_CLASS: Final = re.compile(r"class \w+\([^)]*RaftNode")  # the header of a subclass
 # The meaning of an expression. A str is the full name of something in a library.
 Target: TypeAlias = Variable | SourceModule | str
 
@@ -79,6 +79,7 @@ class Names:
             with contextlib.suppress(AttributeError, TypeError):
                 # An ordinary look at a lazy module would import it.
                 variables = object.__getattribute__(module, "__dict__")
+                # Skip the main script, which is listed already, and aliases of other modules.
                 is_duplicate = name == "__main__" or variables.get("__name__") != name
                 if not is_duplicate and self._is_own(name, variables.get("__file__")):
                     names.append(name)
@@ -90,6 +91,7 @@ class Names:
 
         Their text counts as it is, because parsing a large program takes many seconds.
         """
+        # Go up one folder for each dot: shop/tax/eu.py is in "shop.tax", and gives shop/.
         root = Path(module.path).absolute().parents[module.package.count(".")]
         return _files_checksum(root)
 
@@ -148,6 +150,7 @@ class Names:
                 elif isinstance(holder, SourceModule):
                     found += self.origins(Variable(holder, holder.tree, name), (*passed, variable))
             else:
+                # `import a.b as c` binds the module a.b, whereas `import a.b` binds a.
                 source = alias.name if alias.asname else name
                 found.append(self.module(source) or source)
         return found
@@ -159,6 +162,8 @@ class Names:
         if isinstance(holder, Variable):
             return []
         variable = Variable(holder, holder.tree, name)
+        # A name that the module does not bind may be a submodule. Failing that, we return the
+        # unbound variable, for which `dependencies` counts the whole module.
         return self.origins(variable, passed) or [self.module(f"{holder.name}.{name}") or variable]
 
     def uses(self, variable: Variable, after: str = "") -> list[Place]:
@@ -193,6 +198,7 @@ class Names:
         return found
 
     def _possible_importers(self, module: SourceModule) -> list[SourceModule]:
+        """The modules whose imports name this one, or that can reach it with `from . import`."""
         word = module.name.rpartition(".")[2]
         return [
             other
@@ -206,7 +212,7 @@ class Names:
         waiting = [(module, node)]
         while waiting:
             module, node = waiting.pop()
-            if isinstance(node, ast.Subscript):
+            if isinstance(node, ast.Subscript):  # a generic class, as in `Base[int]`
                 node = node.value
             if isinstance(node, ast.ClassDef) and (module, node) not in found:
                 found.append((module, node))
@@ -243,7 +249,7 @@ class Names:
 
     def node_members(self, name: str) -> Iterator[Place]:
         """Yield the statements that give the `RaftNode` an attribute of this name."""
-        assignment = re.compile(rf"\.{name}\s*=[^=]")
+        assignment = re.compile(rf"\.{name}\s*=[^=]")  # `.fee =`, but not `.fee ==`
         for module in self._node_makers:
             may_be_in_subclass = name in module.text and NODE_CLASS.search(module.text)
             if not (may_be_in_subclass or assignment.search(module.text)):

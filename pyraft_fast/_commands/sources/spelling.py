@@ -16,6 +16,8 @@ import ast
 from collections.abc import Callable, Iterator
 from typing import Final
 
+# These do not affect what code does: whether a name is read or assigned, which its place shows
+# anyway, a string's `u` prefix, a return annotation, and comments for type checkers.
 IGNORED_FIELDS: Final = frozenset({"ctx", "kind", "returns", "type_comment", "type_ignores"})
 
 
@@ -35,6 +37,7 @@ def spell(tree: object, rewrite: Callable[[ast.AST], object] = lambda node: node
             waiting += reversed(part)
         elif part is not None:
             # `repr` would depend on this Python's Unicode tables, whereas `ascii` does not.
+            # Python limits the number of an int's decimal digits, but not of its hexadecimal ones.
             yield hex(part) if type(part) is int else ascii(part)
 
 

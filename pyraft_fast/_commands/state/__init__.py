@@ -30,8 +30,17 @@ Terms
   behaviour all nodes follow.
 - A *digest* is a hash of a command's changes, by which nodes notice that they differ. That of a
   handler or script is also called its *outcome*.
+- A *deadline* is a time of expiry in milliseconds. A positive one is on the *log's clock*, which
+  stamps the entries and never goes back. A negative one, a *date*, is on the *wall clock*, which
+  is `shift_ms` ahead of the log's and follows corrections of the system time.
 - A key is *due* if its deadline has passed, but no log entry has removed it yet.
-- A value is *storable* if it comes back unchanged from a snapshot.
+- A *container* is a stored list, dict or the like. A command that looks one up *fetches* it, and
+  may then change it in place. A store's *tracker* is told of each fetch and assignment. Its part
+  `tracker.stored` checks the containers that a plain handler has used, when that handler ends.
+- A value is *storable* if it comes back unchanged from a snapshot. A part that does not, such as a
+  Python set, is a *fault*. A snapshot consists of *items*: (key, type code, value, deadline).
+- Besides Redis' types, there are pyraft's *trees*: nested dicts that commands address by path.
+  A `RedisList` is a deque, and a `LongList` is one that keeps most of its elements in blocks.
 - To save memory, a value may be *packed* into its snapshot bytes, and a long binary string may stay
   undecoded, as a *raw text*. Commands give the same results for all forms.
 

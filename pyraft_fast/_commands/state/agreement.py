@@ -59,7 +59,7 @@ class HandlerVersion(NamedTuple):
     1, and handlers are compared by a *fingerprint*, which is a hash of their code. There are four
     kinds, and we use the newest that both sides have. 0 means unknown.
 
-        code           at all levels
+        code           the handler and the helpers that it uses (`_commands.fingerprint`)
         reach          from level 4 on (`_commands.reach`)
         source         from level 9 on (`_commands.sources`)
         named_source   from level 10 on; it also covers which definition has which source
@@ -86,7 +86,8 @@ class HandlerVersion(NamedTuple):
     def known_fields(self) -> list[Any]:
         """The fields that release 0.9 knows, or those of 0.8 if there is no `source`.
 
-        A suspension stores this list as text (`repairs`), so its form must not change.
+        `repairs` stores this list as text, to refuse a faulty handler until its code changes.
+        Another form of the list would look like such a change.
         """
         fields = [self.version, self.code, self.stated, self.reach, self.layout]
         return [*fields, self.source] if self.source else fields
@@ -110,7 +111,8 @@ class HandlerVersion(NamedTuple):
         return True
 
 
-Lacking: TypeAlias = tuple[str, ...]  # the nodes that cause a command to be refused
+# In place of a version: the ids of the nodes that lack it, and so cause the command to be refused.
+Lacking: TypeAlias = tuple[str, ...]
 
 
 class Agreement(NamedTuple):
@@ -148,6 +150,7 @@ def read_value(value: list[Any]) -> HandlerVersion | Lacking:
     if value and isinstance(value[0], str):
         return tuple(map(str, value))
 
+    # A list of only three fields lacks `reach`, which is then 0 (unknown).
     version, code, stated, reach, *rest = value if len(value) > 3 else [*value, 0]
     # There are at most two sources, so five or more numbers must begin with a layout.
     layout = tuple(map(int, rest[:LAYOUT_LENGTH])) if len(rest) >= LAYOUT_LENGTH else ()

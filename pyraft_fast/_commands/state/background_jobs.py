@@ -33,7 +33,8 @@ class BackgroundJobs:
 
         # Maps each index of a machine that is still being built to the name of its table.
         self.indexing: dict[object, str] = {}
-        # True during a read that may return a future and finish as a job, such as a long DUMP.
+        # True while the running read may return a future, and compute its answer in a job. DUMP
+        # does that for a large value.
         self.may_answer = False
 
     def add(self, job: BackgroundJob) -> None:
@@ -69,6 +70,7 @@ class BackgroundJobs:
 
     def why_not_ready(self) -> str:
         """Describe the work that still holds up some reads, or return "". Any thread may ask."""
+        # `list` copies the values in one step, since the serving thread may change the dict.
         store_names = sorted({*list(self.indexing.values())})
         return f"the node is indexing {', '.join(store_names)}" if store_names else ""
 

@@ -25,11 +25,14 @@ from pyraft_fast.errors import CommandError
 class Behaviour:
     """The behaviour at current levels. It has no state; `Store.agree` chooses it by the level."""
 
+    # Each comment says what True means. An old level sets the flags that it lacks to False.
     digests_bytes = True  # a str is digested by its UTF-8 bytes
     digests_updates = True  # digests cover the changes that built-in commands make in place
     records_outcomes = True  # every run of a handler or script is digested
     has_plain_lists = True  # programs get a short list as a `list`, not as a deque
-    guards_handlers = True  # handlers' values are checked, and their requests return copies
+    # The values that plain handlers store are checked (`value_check`), and the commands that they
+    # request return copies of stored data.
+    guards_handlers = True
     watches_writes = True  # any write of a key ends its watches, and nothing else does
     computes_writes = True  # one node runs a machine's write, and the log carries its changes
     tracks_activity = True  # a stream's consumer records when it last got an entry
@@ -78,13 +81,23 @@ class Behaviour:
         return encode_sparse(registers)
 
     def value_in(self, payload: bytes, shift_ms: int) -> Value:
-        """Decode the payload of RESTORE. Raises BadPayload or CommandError."""
+        """Decode the payload of RESTORE. Raises BadPayload or CommandError.
+
+        `shift_ms` is the store's, for converting the payload's times to the log's clock.
+        """
         return restore_value(payload, shift_ms)
 
     def libraries_in(self, payload: bytes, accepts_newer: bool = True) -> list[bytes]:
-        """Decode the payload of FUNCTION RESTORE. Raises CommandError."""
+        """Decode the payload of FUNCTION RESTORE. Raises CommandError.
+
+        Returns each library's source. Without `accepts_newer`, the newer versions of Redis' RDB
+        format are refused, as they were up to level 2.
+        """
         return [] if is_empty(payload) else restore_libraries(payload, accepts_newer)
 
     def scan_step(self, store: Any, step: Callable[..., Any]) -> Callable[..., Any]:
-        """The function that takes a scan from one cursor to the next."""
+        """The function that takes a scan from one cursor to the next.
+
+        `step` is the current one, from `scans`. An old level has another format of cursors.
+        """
         return step

@@ -48,6 +48,7 @@ from pyraft_fast._native._scalars import decode_scalar, encode_scalar, is_tagged
 from pyraft_fast._native._snapshot import learn_layouts
 from pyraft_fast.errors import CommandError, StorageError
 
+# The type codes of a snapshot's items. Files hold these numbers, so they must not change.
 ABSENT: Final = 0  # a deadline without a key
 PLAIN: Final = 1
 LIST: Final = 2
@@ -62,7 +63,7 @@ STREAM: Final = 10
 DATABASE: Final = 11  # the database that the following items belong to
 LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
 EXPIRING_HASH: Final = 13  # each field with its value and its deadline
-KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})
+KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})  # items whose names are no keys of the data
 
 # Where long strings may stay undecoded when a snapshot is loaded: 0 is the value itself, and 1 its
 # elements. A stream keeps its entries in snapshot encoding, so those are not decoded at all.
@@ -96,6 +97,7 @@ def is_plain(value: Any, depth: int = 0) -> bool:
     """Whether `value` survives a round trip through msgpack. An enum comes back as its value."""
     kind = type(value)
     if kind in _LEAVES:
+        # An int of more than 64 bits does not fit into msgpack, and needs a tag.
         return kind is not int or not is_tagged_scalar(value)
     if kind is not list and kind is not dict:
         return enum_value(value) is not None
@@ -143,6 +145,7 @@ def _freeze(value: Any) -> tuple[int, Any]:
         return (LIST, items) if is_plain(items) else (TAGGED, _tag(value, []))
     if kind is ExpiringHash:
         flat = value.flat()
+        # `_untag` reads a payload after every tag. This tag needs none, so the 0 fills its place.
         return (EXPIRING_HASH, flat) if is_plain(flat) else (TAGGED, _tag(flat, [_EXPIRING, 0]))
     if kind is TreeNode and _is_plain_tree(value, 0):
         return TREE, _plain_tree(value)
@@ -184,13 +187,16 @@ def shift_clock(code: int, plain: Any, ms: int) -> None:
         # The list has three items for each field: its name, its value and its deadline.
         plain[2::3] = [shifted(deadline, ms) for deadline in plain[2::3]]
     elif code == TAGGED and plain[0] == _EXPIRING:
-        flat = _untag_whole(plain[2:])
+        flat = _untag_whole(plain[2:])  # skip the tag and its unused payload
         shift_clock(EXPIRING_HASH, flat, ms)
         plain[2:] = _tag(flat, [])
 
 
 def shifted(deadline: int | None, ahead_ms: int) -> int | None:
-    """Convert a deadline to another log's clock. A negative one is by the wall clock, and stays."""
+    """Convert a deadline to another log's clock. A negative one is by the wall clock, and stays.
+
+    A result below 0 becomes 0, since it would otherwise be read as a wall-clock time.
+    """
     return deadline if deadline is None or deadline < 0 else max(0, deadline + ahead_ms)
 
 
@@ -381,6 +387,6 @@ def _untag(parts: Iterator[Any]) -> Any:
 def _untag_whole(flat: list[Any]) -> Any:
     parts = iter(flat)
     value = _untag(parts)
-    if next(parts, parts) is not parts:
+    if next(parts, parts) is not parts:  # the iterator itself serves as the end marker
         raise ValueError("it has trailing data")
     return value

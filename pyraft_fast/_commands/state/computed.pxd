@@ -1,3 +1,5 @@
+# C declarations with which Cython compiles computed.py. That file documents these classes.
+
 from pyraft_fast._commands.state.results cimport LoggedResult, Result
 
 

@@ -13,6 +13,10 @@ Otherwise all nodes skip it, and the batch is executed again.
 
 If a batch has nothing but calls, its entry is a *change set*, which further such batches of any
 node may share. Results that are too long for one entry go ahead in PART commands.
+
+Results are *in flight* from when they are computed until their entry is applied. The leader's
+*pipeline* does not wait for that, and runs later calls on top of their changes. A *migration*
+converts a machine's data for a new version of its class; its steps are logged like calls.
 """
 
 from __future__ import annotations
@@ -40,22 +44,31 @@ ID: Final = "id"
 class ResultHeader(NamedTuple):
     """The first command of a computed entry."""
 
-    id: bytes
+    id: bytes  # the id that the state has after this entry
     base: bytes = b""  # the id of the state that it was computed from
-    term: int = 0  # a new term moves the deadlines in `Leases` tables
-    since_ms: int = 0  # the entry must not be earlier, or it revives items seen as expired
-    until_ms: int = 0  # it must be earlier than this deadline of an item or a caller, unless 0
-    changing: int = 0  # how many calls change something
-    parts: int = 0  # earlier commands that hold the beginning of `results`
+    # The Raft term in which the results hold. A new term extends leases (`ttl_pause`), which the
+    # calls could not foresee.
+    term: int = 0
+    # The earliest valid timestamp of the entry. Before it, items that the calls saw as expired
+    # would still be alive.
+    since_ms: int = 0
+    # The timestamp must be below this one, at which an item that the calls saw expires, or a
+    # caller's deadline passes. 0 means no limit.
+    until_ms: int = 0
+    # How many calls change something. If fewer are stored, later results have assumed changes that
+    # never happened, so the node calls `outdate`.
+    changing: int = 0
+    parts: int = 0  # how many earlier PART commands hold the beginning of `results`
     results: bytes = b""  # msgpack: the result of each call, by its position in the entry
     # Of a change set: each batch's incarnation, start, number and count of calls.
     batches: Sequence[Sequence[int]] = ()
 
     @property
     def is_handoff(self) -> bool:
-        """Whether the leader leaves a batch to another node. No such entry takes effect.
+        """Whether this entry only asks another node to run a batch. Term 0 marks such an entry.
 
-        That is the batch's own node, unless `results` holds a `Delegation`.
+        The leader asks that during an upgrade, if its own program does not fit the batch. The batch
+        goes back to its sender, unless `results` holds a `Delegation` to another node.
         """
         return not self.term
 
@@ -65,12 +78,17 @@ class ResultHeader(NamedTuple):
 
     def encode(self) -> bytes:
         """Encode the header as the first command of an entry's payload."""
-        fields = self if self.batches else self[:-1]  # as release 0.6 reads it
+        # Release 0.6 does not know the last field, so it is left out when it is empty.
+        fields = self if self.batches else self[:-1]
         return system_command([COMPUTED, *fields])
 
 
 class Delegation(NamedTuple):
-    """A batch that the leader leaves to node `nid`, with the fields of `pipe.BatchToExecute`."""
+    """A batch that the leader passes to node `nid`, which has a newer version of the program.
+
+    `incarnation`, `start` and `batch` identify it. `payload` holds its encoded commands, and
+    `commands` is their number. `schema_checksum` stands for the types that its sender has used.
+    """
 
     nid: str
     incarnation: int
@@ -88,7 +106,9 @@ def system_command(words: list[object]) -> bytes:
     return batch.take()
 
 
-SIGNATURE: Final = system_command([COMPUTED])[1:]  # of a header, behind the count of its words
+# The bytes by which a header is recognized without decoding it. We drop the first byte, since that
+# is the number of words, which varies.
+SIGNATURE: Final = system_command([COMPUTED])[1:]
 
 
 def not_executed(words: Words) -> TryAgain:
@@ -103,12 +123,14 @@ def outdate(store: Store) -> None:
     Call this whenever a machine changes in a way that those results could not foresee.
     """
     if store.behaviour.computes_writes:
+        # `version` is the current log index, so all nodes choose the same id.
         store.databases.enter(STATE).data[ID] = b"@%d" % store.version
 
 
 def count_parts(store: Store, entry_id: bytes) -> int:
     """How many pieces of an entry's results are stored."""
     data = store.databases.enter(PARTS).data
+    # One of the keys is ID, and the others are pieces.
     return len(data) - 1 if data.get_unpacked(ID) == entry_id else 0
 
 
@@ -116,6 +138,7 @@ def do_part(context: Context, words: Words) -> None:
     """Apply `PART id number bytes`. The pieces have no effect until their header follows."""
     _, entry_id, number, piece = words
     parts = context.store.databases.enter(PARTS)
+    # Only the next piece in order is taken. Piece 0 of another entry discards the stored ones.
     if number == count_parts(context.store, entry_id):
         if not number:
             parts.flush()
@@ -150,11 +173,19 @@ class CallGuard:
     """
 
     def dry_run(self, run: Callable[[Any], Any], words: Any) -> Any:
-        """Try a write with `run(words)`. The result is NotImplemented if it needs the log."""
+        """Try a write on this node with `run(words)`, and store nothing.
+
+        A write that changes nothing can be answered without the log. For any other, this returns
+        NotImplemented.
+        """
         return run(words)
 
     def run_remote_read(self, run: NamedRead, words: Any) -> Any:
-        """Run a read for another process, which would retry it on the next node."""
+        """Run a read for another process.
+
+        If the read crashes this node, that client sends it to the next one. So it needs more
+        protection than a local read, whose caller would die with the node.
+        """
         return run.read(words)
 
     def run_local_read(self, run: NamedRead, words: Any) -> Any:
@@ -174,16 +205,24 @@ class Executor:
         self.schema_checksums: dict[str, int] = {}
         # For each command with secrets among its parameters, whether the word at a position is one.
         self.secrets: dict[str, Callable[[int], bool]] = {}
-        self.timer_writes: set[str] = set()  # the hidden ones that run timers
-        self.idle: set[str] = set()  # the writes whose last call here changed nothing
+        # The names of the writes that we add to machines to run their timers, which are calls that
+        # are scheduled for later.
+        self.timer_writes: set[str] = set()
+        # The names of the writes whose last call on this node changed nothing. Their next call may
+        # be worth a `dry_run`.
+        self.idle: set[str] = set()
         self.guard = CallGuard()
 
     def guard_with(self, guard: CallGuard) -> None:
-        """Put calls under a shard's time limits. The executor is built before any shard."""
+        """Replace the default guard. The server's own is created later than the executor."""
         self.guard = guard
 
     def is_timer(self, words: list[Any]) -> bool:
-        """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""
+        """Whether a call runs the program's code for a timer.
+
+        Its words are `write key due_ms [error [command]]`. If `error` is not empty, the call only
+        records that the timer has failed.
+        """
         return words[0] in self.timer_writes and not any(words[3:4])
 
     def begin(self, in_flight: list[list[list[StoreChange]]]) -> None:
@@ -203,7 +242,8 @@ class Executor:
     def watch_unknown(self) -> None:
         """Until `end`, look out for stored fields that only a newer program knows.
 
-        The caller must drop the result of a call that meets any.
+        This node's older code could lose such a field. So the caller must drop the result of a
+        call that meets one, and delegate the batch.
         """
 
     def has_met_unknown(self) -> bool:
@@ -217,8 +257,8 @@ class Executor:
     def end(self) -> tuple[bool, int]:
         """Finish the calls, and say for which times their results hold.
 
-        Returns whether they dealt with deadlines, and when the first item that they saw expires, or
-        0.
+        Returns whether they dealt with deadlines, so that their results depend on the time, and the
+        earliest deadline of the items that they saw, or 0 for none.
         """
         return False, 0
 
@@ -238,10 +278,11 @@ class Executor:
         is_awaited: bool,
         keeps_types: bool,
     ) -> object:
-        """The answer in a call's result, which may be an error or a `Wait`.
+        """Return a call's value, its error, or a `Wait` if it blocks until the state changes.
 
         `error` is the call's exception, if it was raised on this node. `is_awaited` says that its
-        caller is here. With `keeps_types`, a value comes as a `PackedAnswer`.
+        caller is on this node. `keeps_types` says that the caller is Python code, which gets the
+        value still encoded, as a `PackedAnswer`, and decodes it into its own classes.
         """
         raise NotImplementedError
 

@@ -20,7 +20,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._answers import PackedAnswer, RawReply
 from pyraft_fast.protocol._plain import Encoded
 
-# Values of these types need no copy.
+# Values of these types need no copy. The last three wrap data that are already encoded.
 FIXED: Final = frozenset(
     {type(None), bool, int, float, str, bytes, Encoded, PackedAnswer, RawReply}
 )
@@ -59,6 +59,8 @@ def copy_other(value: Any) -> Any:
             dict.__setitem__(entries, name, copied(part))
         return entries
     if isinstance(value, list):
+        # Keep the subclass and any attributes, but avoid its constructor, whose parameters we do
+        # not know.
         items = copy.copy(value) if hasattr(value, "__dict__") else list.__new__(kind)
         items[:] = _keyspace.copied(list(value), copy_other)
         return items
@@ -88,6 +90,7 @@ _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {
     type({}.keys()): lambda names: dict.fromkeys(names).keys(),
     type({}.values()): lambda parts: dict(enumerate(map(copied, parts))).values(),
     type({}.items()): lambda items: {name: copied(part) for name, part in items}.items(),
+    # These two are the types of `node.data.values()` and `node.data.items()`.
     _keyspace.LiveValues: lambda parts: dict(enumerate(map(copied, parts))).values(),
     _keyspace.LiveItems: lambda items: {name: copied(part) for name, part in items}.items(),
 }

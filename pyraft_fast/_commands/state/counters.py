@@ -8,6 +8,9 @@ is restored twice. The numbers stay below 2**53 until the year 2255.
 
 `restore` runs without the user's program, so we edit the items as `machines._state.tables` stores
 them. `kinds` says which machines these are.
+
+An item that is a record, such as a lock's holder, is a msgpack map of its fields. `floor` is the
+number from which a counter is to continue.
 """
 
 from __future__ import annotations
@@ -62,6 +65,7 @@ def _advance_locks(state: State, floor: int) -> int:
 def _advance_config(state: State, floor: int) -> int:
     """Give each value a version above `floor`, so that watchers receive it. Returns the highest."""
     names = _renumber(state, "entries", "version", floor)
+    # `names` maps each value's latest version to its name, so it must follow the new numbers.
     state["names"].clear()
     for version, name in names.items():
         _set(state["names"], version, name)

@@ -73,7 +73,7 @@ class _Part(NamedTuple):
 
     name: str
     function: Callable[..., Any]
-    failure: Any = None
+    failure: Any = None  # `DigestedCommand` copies this attribute, but nothing uses it here
     stats: None = None  # statistics go to the enclosing command
     is_built_in: bool = True
 
@@ -104,13 +104,14 @@ class Databases(Generic[StoreT]):
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.seed = b""  # the cluster's seed for random numbers; see `rng`
         self.expired_keys = 0  # for INFO; stores with a name are not counted
-        self.is_digesting = False  # the entry being applied is digested
+        self.is_digesting = False  # true while an entry is applied whose changes are digested
         self.once: OnceSessions  # the record of retried writes; the applier sets it
         self.users = Users(self)
         self.repairs = Repairs(self)
         self.warnings = HandlerWarnings()
         self.full_checks = FullChecks(main.outcome, self.warnings)
-        # Maps the name of a machine's command to the table in which its first argument is a key.
+        # Maps the name of a machine's command to the table in which its first argument is likely to
+        # be a key. The server prefetches those keys into the CPU's cache before it runs a batch.
         self.first_keys: dict[str, Any] = {}
 
     def __len__(self) -> int:
@@ -249,6 +250,7 @@ class Databases(Generic[StoreT]):
         """Drop unused scan indexes, and start jobs to pack idle values and resize hash tables."""
         for store in self.all():
             store.scans.second_passed()
+            # Each call does one step, and returns whether enough is left for a job.
             if store.data.cool_some(1):
                 store.background_jobs.add(store.cool)
             if store.data.grow_some():
@@ -267,6 +269,7 @@ class Databases(Generic[StoreT]):
 
     def dump(self) -> Iterator[tuple[Any, int, Any, int | None]]:
         """The snapshot items of the other stores, each store preceded by its number or name."""
+        # An item for database 0 carries the number of databases, unless that is the default.
         if self.count != COUNT_FIRST:
             yield 0, DATABASE, self.count, None
         for store in self.others():
@@ -278,7 +281,10 @@ class Databases(Generic[StoreT]):
                 yield from items
 
     def load(self, number: Any, count: Any) -> StoreT:
-        """Load a DATABASE item, and return the store that the following items belong to."""
+        """Load a DATABASE item, and return the store that the following items belong to.
+
+        `count` is the number of databases that clients can select, or None to leave it as it is.
+        """
         if type(number) is str:
             known = 0 < len(number) <= NAME_LENGTH_MAX
         else:

@@ -37,5 +37,8 @@ def do_repair(context: Context, words: Words) -> None:
 
 
 def do_resume(context: Context, words: Words) -> None:
-    """Apply `RESUME command suspension`, which lets a command run that a repair had suspended."""
+    """Apply `RESUME command suspension`, which lets a command run that a repair had suspended.
+
+    `suspension` is the stored record that is to end, so that a late entry cannot end a newer one.
+    """
     context.store.databases.repairs.end_suspension(words[1], words[2])

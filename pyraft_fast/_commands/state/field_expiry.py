@@ -10,6 +10,9 @@ has 30. So we check an index entry against its hash before we act on it, and bot
 same fields.
 
 A `clock` here is 0 for the log's clock, and 1 for the wall clock (see `store`).
+
+Both a hash's `field_deadlines` and an index have `first(clock)`. It returns the earliest time on
+that clock, as a positive number, together with its field or key.
 """
 
 from __future__ import annotations
@@ -121,6 +124,7 @@ class FieldExpiry:
 
     def are_all_due(self, value: ExpiringHash) -> bool:
         """Whether all fields have expired, and with them the key."""
+        # A field without a deadline keeps the hash alive.
         if not value or len(value.field_deadlines) < len(value):
             return False
         return value.field_deadlines.are_all_due(*self._clocks())
@@ -174,7 +178,7 @@ class FieldExpiry:
         for clock, now_ms in enumerate(self._clocks()):
             while (listed := self._first(clock)) is not None and listed[0] <= now_ms:
                 if count == count_max:
-                    self._store.mark_behind()
+                    self._store.mark_behind()  # expired fields remain for later entries
                     return count
                 count += self._remove_from(listed[1], clock, now_ms, count_max - count)
         return count

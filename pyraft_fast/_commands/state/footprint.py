@@ -21,8 +21,10 @@ from pyraft_fast._native._memory import allocated_bytes, release
 USED_BYTES_MIN: Final = 64 * 1024  # never 0, so that `maxmemory 1` refuses writes as in Redis
 SLACK_BYTES_MIN: Final = 8 * MIB  # less free memory than this is not worth returning,
 SLACK_SHARE_MIN: Final = 0.125  # nor is less than this share of what is in use
-POOLS_PER_SECOND: Final = 4096  # of Python's allocator: about 50 MB, in about 20 ms
-TIME_SHARE_MAX: Final = 0.002  # spent on looking for free memory
+# Python's allocator manages memory in pools of a few pages. So many of them are about 50 MB, and
+# take about 20 ms to return.
+POOLS_PER_SECOND: Final = 4096
+TIME_SHARE_MAX: Final = 0.002  # the share of this thread's time that measuring may take
 
 
 def resident_bytes() -> tuple[int, int]:
@@ -71,6 +73,7 @@ class Footprint:
             self._rest_seconds -= 1
         elif self._is_releasing or self._has_slack():
             self._rest_seconds = 0
+            # `release` returns True once it has finished.
             self._is_releasing = not release(POOLS_PER_SECOND)
             if not self._is_releasing:
                 self._slack_bytes = resident_bytes()[1] - self._measure()

@@ -95,7 +95,9 @@ class FullChecks:
         elif check.values > VALUES_MAX:
             self._warn_of_size(name)
 
-        # A value within the limit has no cycle, which `separate_shared` requires.
+        # A list or dict that is stored in two places would become two after a restart, so we copy
+        # it now. `surveys` is true from the level that does so, `rules.SEPARATE_PARTS`. A value
+        # within the limit has no cycle, which `separate_shared` requires.
         separates = store.tracker.stored.surveys and check.values <= VALUES_MAX
         if separates and separate_shared(store.data, key, copy_other):
             self._warnings.warn(handlers[0] if len(handlers) == 1 else None, SHARED_PART, name)
@@ -106,6 +108,8 @@ class FullChecks:
 
     def note_fault(self, store: Database, key: Key, fault: str) -> None:
         """Record why a key makes snapshots fail, and log it once. An empty `fault` clears that."""
+        # From `rules.KEPT_VALUES` on, the value stays in the data. Marking its key keeps later
+        # writes from failing for a fault that they did not cause.
         if fault and store.tracker.stored.keeps_values:
             store.tracker.stored.faulty.add(key)
 
@@ -143,7 +147,7 @@ class FullChecks:
         """Replace the values that make snapshots fail with their text; see `pruning`."""
         for key, value in list(dict.items(store.data)):
             if fault := snapshot_fault(value):
-                store.data.keep(key, with_texts(value))
+                store.data.keep(key, with_texts(value))  # its deadline stays
                 name = name_of(store, key)
                 logger.error("%s: %s; it was replaced with its text to allow a repair", name, fault)
                 self.faults.pop((store.number, key), None)

@@ -40,6 +40,7 @@ def prune_value(
     if isinstance(value, dict):
         for name in list(value):
             if not (
+                # Keys have stricter rules than values, so we test the name as a dict's key.
                 is_storable({name: None})
                 and prune_value(value[name], is_storable, depth + 1, outer)
             ):
@@ -66,6 +67,8 @@ def with_texts(value: object, outer: tuple[int, ...] = ()) -> object:
         return value
     if id(value) in outer:
         return "..."
+    # Anything but a known container becomes text as a whole. So does a container whose parts, one
+    # level further down, would reach the limit on nesting.
     if type(value) not in PRUNABLE or len(outer) + 1 >= NESTED_MAX:
         return _text_of(value)
 

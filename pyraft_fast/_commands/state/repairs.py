@@ -13,6 +13,9 @@ suspension records the two *sides* of the difference, with the time at which eac
 
 Once all nodes of either side have been restarted, the settings may agree, and the leader ends the
 suspension. Ending it at any restart would cost another repair while node 2 still differs from 3.
+
+A *full check* compares a large value some time after handlers have used it (`full_checks`). It can
+therefore name only the handlers that may have caused a difference.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ REPAIR: Final = "repair"  # the name of the entry
 RESUME: Final = "resume"  # the name of the entry that ends one suspension
 RECORD: Final = "repair:record"  # the named store with the count of repairs, and the suspects
 SUSPENDED: Final = "repair:suspended"  # the named store with a `Suspension` for each command
-SUSPENDED_MAX: Final = 1000  # then the oldest suspension ends
+SUSPENDED_MAX: Final = 1000  # with more suspensions, the oldest one ends
 SUSPECT: Final = "differed "  # the key "differed pay" in RECORD holds the time when `pay` did
 RECURS_MS: Final = 3_600_000  # a command that differs twice within this time is suspended
 SCRIPTS: Final = ("script ", "function ")  # how the names of Lua code begin
@@ -58,11 +61,14 @@ class Declaration(NamedTuple):
     """The words of a REPAIR entry: only the data that node `nid` had at entry `at` count."""
 
     number: int  # of this repair; of two entries with one number, the first takes effect
-    deadline_ms: int  # a node that was cut off must not overrule the others an hour later
+    # The entry is ignored after this time, so that a node that was cut off cannot overrule the
+    # others an hour later.
+    deadline_ms: int
     nid: str
     at: int
-    sums: list[int]  # that node's running digests at that entry
-    is_majority: bool  # a majority had those data
+    # That node's accumulated digests up to that entry. A node that had others must load its data.
+    sums: list[int]
+    is_majority: bool  # true if a majority of the nodes had those data
     culprit: str  # the handler or script that differed, FULL_CHECK or ""; see `Repairs.record`
     text: str  # what happened, for the operator
     suspects: Sequence[str] = ()  # for FULL_CHECK, the write handlers that had fetched the key
@@ -86,7 +92,11 @@ class RepairedDatabases(NamedDatabases, Protocol):
 
 
 def nothing_to_accept() -> NoReturn:
-    """Refuse RAFT.ACCEPT, with which an operator accepts a replay that gave new results."""
+    """Refuse RAFT.ACCEPT, because there is nothing to accept.
+
+    A restarted node applies its log again, and an edited handler may then give other results than
+    it did at first. With that command, an operator declares the new results valid.
+    """
     raise CommandError("this node has no new results to accept")
 
 
@@ -160,7 +170,10 @@ class Repairs:
         self._put(RECORD, SUSPECT + name, self._databases.enter(0).now_ms)
 
     def clear(self) -> None:
-        """Mark the repairs so far as seen by the operator, and forget the stopped scripts."""
+        """Mark the repairs so far as seen by the operator, and forget the stopped scripts.
+
+        Those are the scripts whose step budgets were capped after they ran out (`script_limits`).
+        """
         self._put(RECORD, "cleared", self.count)
         clear_stops(self._databases)
 
@@ -168,7 +181,7 @@ class Repairs:
         """Remove the values that make snapshots fail."""
         for store in self._databases.selectable():
             for key in self._databases.full_checks.prune(store):
-                store.touch(key)
+                store.touch(key)  # the value has changed, so a WATCH on it must fail
 
     def resume(self) -> None:
         """Lift all suspensions."""

@@ -1,3 +1,5 @@
+# C declarations with which Cython compiles results.py. That file documents these names.
+
 cimport cython
 
 from pyraft_fast._native._keyspace cimport storable

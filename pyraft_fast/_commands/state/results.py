@@ -6,6 +6,10 @@ with a name such as "orders.items".
 
 In the log, a result is `[kind, answer, deltas]`. Each *delta* is `[store_name, items, deadlines,
 removed]`, the changes to one store. The answer is packed once, by the node that runs the call.
+
+An entry holds its results in one of two ways (`computed`). A *change set* has only calls, and is
+applied as a whole. Any other entry may mix calls with Redis' commands, and is applied one command
+at a time. A call's *position* is its place among the entry's commands.
 """
 
 from __future__ import annotations
@@ -22,9 +26,11 @@ from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
 
-# The kinds of results. SAME answers without a change.
+# The kinds of results. The call has returned after changing something (ANSWER) or nothing (SAME),
+# has raised (ERROR), or blocks its caller until the state changes (WAIT).
 ANSWER, SAME, ERROR, WAIT = range(4)
-# msgpack's marks. The results are encoded already, so a change set only puts them into an array.
+# msgpack's bytes for an array of two, an array with a 32-bit length, and None. The results are
+# encoded already, so `pack_change_set` writes the arrays around them by hand.
 PAIR: Final = b"\x92"
 ARRAY_32: Final = b"\xdd"
 NIL: Final = b"\xc0"
@@ -34,7 +40,8 @@ Stored: TypeAlias = Any
 # The forms in the log, which other modules only pass on.
 Delta: TypeAlias = list[Any]
 ResultFields: TypeAlias = list[Any]
-# `NumberedWrite.fields` of each call that uses up a number of RAFT.ONCE, by its position.
+# For each call that was sent with RAFT.ONCE, by its position: the session, number and other
+# `NumberedWrite.fields` under which every node records its answer for retries.
 UsedNumbers: TypeAlias = dict[int, list[Any]]
 
 
@@ -47,6 +54,8 @@ class StoreChange:
 
     Two things keep a change short in the log: a long value may be a patch, and `is_cleared` stands
     for the removal of all earlier items.
+
+    A *patch* is a list of new pieces and of `[start, end]` slices of the old value.
     """
 
     store_name: str
@@ -104,6 +113,8 @@ def error_result(error: RaftException, packed_error: bytes) -> Result:
 
 def wait_result(wait: Any) -> Result:
     """The result of a call that has returned a `Wait`."""
+    # A `share` that the program has named is a tuple. Any other is the text of the call's words,
+    # which every node can rebuild.
     line = wait.share if type(wait.share) is tuple else None
     packed = pack_plain([wait.keys, wait.seconds, wait.otherwise, line])
     return _result([WAIT, packed, []], [], wait)
@@ -133,6 +144,7 @@ def _pack_answer(answer: object) -> object:
         return answer
     if type(answer) is PackedAnswer:
         return answer.data
+    # ASCII text needs none of that, so the log's encoder will do.
     if type(answer) is str and answer.isascii():
         return _pack_any(answer)
     return pack_plain(answer)
@@ -181,7 +193,7 @@ class LoggedResult:
     is_wait: bool
     packed: Any
     changes: list[StoreChange]
-    changed_before: int
+    changed_before: int  # how many earlier calls of the entry have changes; 0 in a change set
 
     def value(self) -> Any:
         """The answer of a call that has returned."""
@@ -197,7 +209,12 @@ class LoggedResult:
 
 
 class LoggedWait:
-    """The fields of a `Wait`. `line` is its `share`, if the program has named one."""
+    """The logged fields of a `blocking.Wait`, with which a call blocks its caller.
+
+    The call runs again when one of `keys` is touched. After `seconds`, unless that is None, the
+    caller gets `otherwise` as its answer. Callers with the same `line`, which `Wait` calls `share`,
+    compete for the same items. It is None unless the program has named one.
+    """
 
     def __init__(
         self, keys: Collection[object], seconds: float | None, otherwise: object, line: object
@@ -209,7 +226,7 @@ class LoggedWait:
 
 
 def read_result(fields: ResultFields) -> LoggedResult:
-    """One result of a change set."""
+    """Make a result from its decoded fields. This modifies them, so pass them only once."""
     kind, packed, deltas = fields
     result = LoggedResult.__new__(LoggedResult)
     result.is_error = kind == ERROR

@@ -22,7 +22,7 @@ from typing import Any, Final
 from pyraft_fast._native._rng import Generator
 
 _MASK: Final = 2**64 - 1
-_NO_SEED: Final = bytes(32)
+_NO_SEED: Final = bytes(32)  # stands in while the cluster has no seed
 
 
 class SeededRandom(random.Random):
@@ -62,7 +62,9 @@ class SeededRandom(random.Random):
         if isinstance(a, int):
             self._source.state = a & _MASK
         elif not self._has_cluster_seed:
-            self._source.state = 0  # as older releases do
+            # Without a cluster seed we must draw what older releases do, and they treat anything
+            # but an int as 0, even None.
+            self._source.state = 0
         elif a is not None:
             self._source.start(hashlib.sha256(ascii(a).encode()).digest(), 0)
         self.gauss_next = None
@@ -79,6 +81,7 @@ class SeededRandom(random.Random):
     def setstate(self, state: object) -> None:
         """Continue from what `getstate` returned."""
         self.seed(state)
+        # `seed` has restored a state that is one int. With a cluster seed, the state has four ints.
         if self._has_cluster_seed and isinstance(state, (tuple, list)):
             self._source.state = tuple(state)
 

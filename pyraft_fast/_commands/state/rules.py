@@ -10,6 +10,11 @@ is the replicated record of each machine's version and schema.
 
 Two things are not listed: new write commands, whose specs name their level, and levels below 5,
 which `_legacy` replays (see `behaviour`).
+
+A machine's write normally runs on one node, so most changes to it need no level. But "a write that
+a handler calls" is a machine's write inside a plain handler, and every node runs that. An *index*
+finds the items of a machine's table by a value or range. `Leases` is a table whose items expire
+unless they are renewed, and a *timer* is a call that is scheduled for later.
 """
 
 from typing import Final
@@ -29,10 +34,12 @@ NEWER_ERRORS: Final = 6  # arguments are checked, and errors worded, as in Redis
 SCRIPTED_WAITS: Final = 6  # scripts may call blocking commands, which return at once
 SHORT_NUMBERS: Final = 6  # a script passes 0.1 to a command as 0.1, not as 0.10000000000000001
 METERED_COMPARISONS: Final = 6  # a script is charged for comparing long strings
-TRIMMED_LAG: Final = 6  # a group's lag leaves out entries that were trimmed before it read them
+TRIMMED_LAG: Final = 6  # a consumer group's lag omits entries trimmed before it read them
 REMOVED_FIELDS: Final = 6  # the catalog remembers the removed fields whose data stay
 TIMER_CALLS: Final = 6  # it also remembers the parameters of the writes that timers may call
-RENUMBERED_CALLS: Final = 6  # `since` does not cover a version whose enums have other numbers
+# A method's `since` names the oldest version whose callers it serves. Such callers are still
+# refused if their enums have other numbers.
+RENUMBERED_CALLS: Final = 6
 CLOCK_SET_BACK: Final = 6  # Schedule goes on after the clock is corrected
 REPLACED_RUNS: Final = 6  # `Schedule.done` of a replaced run leaves its replacement alone
 UNTAKEN_JOBS: Final = 6  # `Queue.done` can remove a job that nobody has taken
@@ -42,20 +49,29 @@ HALF_DONE_WRITES: Final = 6  # a handler that has changed data cannot answer TRY
 GROWN_CONTAINERS: Final = 6  # a container that has grown by an eighth is checked in full
 
 # Level 7, release 0.7
-STATED_EXPIRY: Final = 7  # in a write that a handler calls, longer text loses its expiry too
+# In a write that a handler calls, assigning a text to an item removes its deadline, even if the new
+# text looks like the result of `+=`.
+STATED_EXPIRY: Final = 7
 EXACT_QUERIES: Final = 7  # in a write that a handler calls, indexes refuse misleading queries
 REVISED_READY_WRITES: Final = 7  # ready-made machines store windows, delays, retries and owners
-DEFAULTS_FOR_READS: Final = 7  # a read has a factory's default stored, whatever the factory's code
+# If a read meets a record that lacks a new field with a default factory, the node has that default
+# stored through the log. It does not guess whether the factory always gives the same value.
+DEFAULTS_FOR_READS: Final = 7
 SCRIPTS_WHEN_FULL: Final = 7  # over maxmemory, a script runs until its first write needs memory
-NEWER_CODE_WRITES: Final = 7  # nodes that know this level pass writes to newer code, at any level
+# A leader can pass a machine's write to a node with a newer program. This depends on the highest
+# level that the nodes support, and not on the cluster's.
+NEWER_CODE_WRITES: Final = 7
 CHANGE_SETS: Final = 7  # the calls of several batches share an entry, which is applied as a whole
 EXACT_VALUES: Final = 7  # a time is stored with its offset; pydantic checks its own limits
-SMALL_IMAGES: Final = 7  # a script's heap has only what it names; its codecs are written in C
+# A script's Lua heap has only the libraries that it names, and its codecs are written in C.
+SMALL_IMAGES: Final = 7
 LONG_SCRIPT_REPLIES: Final = 7  # a script can get a reply of more than 1,048,576 elements
 HASHED_FILLS: Final = 7  # an entry that stores a default names the old value by its hash
 
 # Level 8, release 0.8
-UNUSABLE_BOUNDS: Final = 8  # in a write that a handler calls, indexes ignore no bound
+# In a write that a handler calls, an index refuses a range's bound that it cannot use, instead of
+# ignoring it.
+UNUSABLE_BOUNDS: Final = 8
 STORED_ENUMS: Final = 8  # a handler's members of str and int enums are stored as their values
 FULL_CHECKS: Final = 8  # an entry compares large containers in full; RAFT.REPAIR has PRUNE
 HASHED_REPEATS: Final = 8  # RAFT.ONCE repeats an answer only for the command that got it
@@ -72,7 +88,9 @@ KEY_RANGES: Final = 8  # in a write that a handler calls, `Index.by_key` takes s
 
 # Level 9, release 0.9
 COUNTED_SOURCES: Final = 9  # a handler's fingerprint counts the source of what it cannot follow
-OWN_CODECS: Final = 9  # in a machine's values, only a leaf is stored as pydantic's JSON
+# We encode a machine's records and containers ourselves. pydantic's JSON is used only for values
+# without parts.
+OWN_CODECS: Final = 9
 RANDOM_SEEDS: Final = 9  # random numbers depend on a seed that each leader renews
 SEPARATE_PARTS: Final = 9  # shared lists and dicts are copied, whatever their container's size
 SUSPECTED_HANDLERS: Final = 9  # a full check that differs twice suspends the key's handlers
@@ -88,7 +106,9 @@ HELD_LONG_LISTS: Final = 9  # a list that a handler has got as a deque stays one
 # Level 10, release 0.10
 KEPT_VALUES: Final = 10  # an unstorable value is undone or reported, but never deleted
 TAGGED_SCALARS: Final = 10  # handlers can store decimals, dates, UUIDs and long integers
-HELD_CONTAINERS: Final = 10  # commands change a held list in place; checks follow what they move
+# Commands change a list in place while a handler holds it. If they move a value or an element to
+# another key, its pending checks move too.
+HELD_CONTAINERS: Final = 10
 LIVE_ITERATORS: Final = 10  # a loop over a deque or a set follows the changes to it
 TYPED_NUMBERS: Final = 10  # INCR, HINCRBY and the like keep the type of a handler's number
 RECORD_ARGUMENTS: Final = 10  # `node.call` takes a record as an element or as a field's value
@@ -96,11 +116,15 @@ DISTINCT_STREAMS: Final = 10  # no two commands get the same random numbers
 PYRAFT_DEADLINES: Final = 10  # `set_ttl` and `check_ttl` act as in pyraft
 DICTS_AS_TREES: Final = 10  # the commands for hashes and for trees take each other's values
 NAMED_SOURCES: Final = 10  # a handler's fingerprint says which definition has which source
-RESTARTS_RESUME: Final = 10  # a suspension ends once one side of the difference has been restarted
+# A command that was suspended because nodes differed runs again once the nodes on one side of that
+# difference have been restarted (`repairs`).
+RESTARTS_RESUME: Final = 10
 RECORDED_KINDS: Final = 10  # the catalog marks ready-made machines and `Timers` fields
 WINDOWS_BY_END: Final = 10  # `Limits.give_back` and `amount` find a window by its end, like `use`
 WITHDRAWN_RUNS: Final = 10  # Schedule does not reuse the time of a run that a worker still has
-EXACT_CLASSES: Final = 10  # machines tell look-alike records apart, and do not rely on hashes
+# In a machine's union, a record keeps its class even if it equals one of another class. A hashable
+# class is not assumed to be immutable, and no key is stored in the order of hashes.
+EXACT_CLASSES: Final = 10
 TYPED_REPEATS: Final = 10  # a program that repeats a handler's write gets the same types
 RECORDED_DROPS: Final = 10  # the catalog says which removed fields all nodes want deleted
 FROZEN_LEASES: Final = 10  # leases are extended while a migration keeps them from being renewed

@@ -37,7 +37,7 @@ DEFAULT_COUNT: Final = 10
 DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
 DEFAULT_PAGE_MAX: Final = 250
 ORDERS_MAX: Final = 1024  # cached indexes in one database
-HASHES: Final = 1 << 32
+HASHES: Final = 1 << 32  # the number of CRC-32 values
 
 _KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
 
@@ -106,7 +106,9 @@ class Scans:
     def __init__(self, store: ScannedDatabase) -> None:
         self._store = store
         self._indexes: dict[Any, _CachedIndex] = {}  # by key, least recently used first
-        self._generation = -1  # of the keyspace, at the last `repeatable_keys`
+        # The keyspace's `generation` at the last `repeatable_keys`. That counter changes whenever
+        # keys may have moved within the dict.
+        self._generation = -1
 
     def clear(self) -> None:
         """Drop all indexes."""
@@ -187,6 +189,7 @@ class Scans:
         order = self._order(name)
         next_page = self._store.behaviour.scan_step(self._store, self._next_page)
         page: tuple[int, Sequence[Any]] | None = None
+        # If the index turns out to be stale, the next `read` begins to rebuild it.
         while page is None:
             is_indexed = order.read(source, thresholds.scan_step_keys)
             if not is_indexed:
@@ -204,9 +207,12 @@ class Scans:
         starts_during_build = not is_indexed and not is_hash
         if is_from_this_build or starts_during_build:
             seen, keys = order.early(source, start if is_from_this_build else 0)
+            # Once the index is complete, all early elements have been sent. The scan then goes on
+            # by hash, from where those end.
             next_cursor = EARLY_END if is_indexed else order.serial * HASHES + seen
             return next_cursor, keys
 
         if not is_indexed:
             return cursor, ()
+        # A serial number here is that of another build, so the scan starts over.
         return order.page(source, 0 if serial else start, count)

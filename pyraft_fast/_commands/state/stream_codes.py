@@ -10,6 +10,11 @@
 
 The lists with "for each" are flat. In memory an id is one integer of 128 bits. That is too long for
 msgpack, so here it takes two places: milliseconds and sequence number.
+
+In `state`, "deleted id" is the highest that XDEL has removed, and `added` counts all entries ever
+added. The two `free_` numbers are the room left in the last block. `trail` is a running hash of the
+changes, for digests. Here a group is a consumer group, and an entry's words are its fields and
+values.
 """
 
 from __future__ import annotations
@@ -84,6 +89,7 @@ def shift_times(plain: list[Any], ms: int) -> None:
     """Add `ms` to the groups' times, in place, for a cluster with a different log clock."""
     for _, _, _, _, consumers, pending, *rest in plain[1]:
         for active in rest:
+            # 0 means that the consumer has never got an entry, and must stay 0.
             active[:] = [time_ms and time_ms + ms for time_ms in active]
         # The time is the second of a consumer's two items, and the fourth of a pending entry's
         # five.

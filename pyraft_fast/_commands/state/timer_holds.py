@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
 HOLDS: Final = "@timers"  # a store, whose keys are ALL and the results of `hold_name`
-ALL: Final = "*"
+ALL: Final = "*"  # the hold on all timers
 TIMER_FIELDS: Final = frozenset({"command", "arguments", "due", "failures", "error"})
 SHIFT: Final = re.compile(r"-?[0-9]{1,13}")  # milliseconds
 
@@ -39,7 +39,11 @@ def holds_of(databases: Databases[Store]) -> Collection[str]:
 
 
 def may_be_timer(store_name: object, stored: object) -> bool:
-    """Whether a value has the fields of a timer. Only `kinds` can tell that it is one."""
+    """Whether a value has the fields of a timer. Only `kinds` can tell that it is one.
+
+    Timers are items of a table, whose store is named like "shop.timers". A name with "@" belongs to
+    one of our own stores, or to a migration's copy. The field `clock` is optional.
+    """
     if not (isinstance(store_name, str) and isinstance(stored, bytes)) or "@" in store_name:
         return False
     try:

@@ -32,7 +32,11 @@ _ABSENT: Final = object()
 
 
 def undo(store: Store, keys: list[Key], saved: dict[Key, Any]) -> bool:
-    """Restore all of these keys from their `saved` contents, or none. Returns whether it has."""
+    """Restore all of these keys from their `saved` contents, or none. Returns whether it has.
+
+    A key that the handler has created is deleted. `saved` has None for a list that was too large to
+    save, which cannot be restored.
+    """
     stored = store.tracker.stored
     if stored.may_have_changed_others(store.data, keys):
         return False
@@ -54,7 +58,7 @@ def undo(store: Store, keys: list[Key], saved: dict[Key, Any]) -> bool:
 
     for key in keys:
         if key in old_values:
-            store.data.keep(key, old_values[key])
+            store.data.keep(key, old_values[key])  # its deadline stays
         else:
             store.delete(key)
         stored.forget_change(key)
@@ -93,7 +97,7 @@ def _rebuild(value: Any, saved: Any, stored: StoredContainers) -> object:
 def put_entries_back(entries: dict[Any, Any], saved: object, named: Iterable[object]) -> None:
     """Restore a dict in place, as far as it was saved.
 
-    For a large dict, `saved` is a tuple with a partial copy. That has every entry that the
+    For a large dict, `saved` is `(partial_copy,)`. That copy has every old entry that the
     command's words name, so a `named` entry that it lacks is new.
     """
     if isinstance(saved, tuple):

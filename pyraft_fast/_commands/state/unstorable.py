@@ -32,6 +32,7 @@ STORABLE: Final = (
     "None, bool, int, float, Decimal, str, bytes, date, datetime, UUID, "
     "and lists, tuples and dicts of these"
 )
+# The same list below `rules.TAGGED_SCALARS`, the level that added decimals, dates and long ints.
 FORMERLY_STORABLE: Final = (
     "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
 )
@@ -39,7 +40,7 @@ NESTED_MAX: Final = 100  # levels of containers, as in `_keyspace` and `codes`
 SHOWN_MAX: Final = 128  # characters of a key or path in an error message
 SEQUENCES: Final = (list, tuple, RedisList)
 CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
-PRUNABLE: Final = CONTAINERS | {LongList, RedisSet}
+PRUNABLE: Final = CONTAINERS | {LongList, RedisSet}  # the types from which `pruning` removes parts
 StorableTest: TypeAlias = Callable[[object], bool]  # the level decides whether enums pass
 
 
@@ -62,6 +63,8 @@ def kind_of(value: Any) -> str:
         if abs(value) >= 10**STORED_INT_DIGITS_MAX:
             return f"an int of more than {STORED_INT_DIGITS_MAX:,} digits"
         return "an int of more than 64 bits"
+    # `entry_allows` tests the level of the entry being applied. Where that allows datetimes, only
+    # the time zone can be at fault.
     if kind is datetime and entry_allows(rules.TAGGED_SCALARS):
         return "a datetime whose tzinfo is neither a datetime.timezone nor a named ZoneInfo"
     if kind is str:
@@ -94,6 +97,7 @@ def fault_in(value: object, is_storable: StorableTest, place: str = "", depth: i
     what = kind_of(value)
     if depth < NESTED_MAX:
         for slot, part in parts(value):
+            # A dict's key or a set's member has stricter rules than a value, so test it as a key.
             if not (isinstance(value, SEQUENCES) or is_storable({slot: None})):
                 what = f"{kind_of_key(slot)} as a key"
                 break

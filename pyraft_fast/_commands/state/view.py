@@ -55,6 +55,7 @@ class DataView:
         if store.check_ttl(key):
             return True
         if store.level >= rules.PYRAFT_DEADLINES:
+            # As in pyraft, the key is gone after this call. A write removes it; a read hides it.
             store.tracker.drop_expired(store, key)
         return False
 
@@ -62,6 +63,8 @@ class DataView:
         """Remove the key's deadline. For write handlers."""
         self.store.tracker.expire_key(key)
         if not self._deadlines.discard(key):
+            # An assignment may have removed the deadline already, which earns a warning. This call
+            # shows that the author meant it, so we cancel that warning.
             self.store.tracker.confirm_no_expiry(key)
 
     def set_ttl(self, key: str, ts: float) -> bool | None:
@@ -77,5 +80,6 @@ class DataView:
             return None
         if key in self.data:
             return True
+        # If the key is still missing when the handler returns, its deadline is removed.
         store.tracker.review_deadline(key)
         return False

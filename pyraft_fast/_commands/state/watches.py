@@ -41,7 +41,7 @@ _EXACT: Final = frozenset({str, RawText, bytes, int})  # equal values of these a
 
 
 class Watch(NamedTuple):
-    """Identifies a watch by its node's incarnation, the start of its session, and a counter."""
+    """Identifies a watch in the cluster: by its node's incarnation and start, and a counter."""
 
     incarnation: int
     start: int
@@ -93,7 +93,7 @@ class Watches:
         self._by_key: dict[Key, dict[Watch, None]] = watched
         self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
         self._size = 0
-        # Whether the current command runs on every node.
+        # Whether the current command runs on every node. The server sets this and `execute`.
         self.runs_replicated: Callable[[], bool] = lambda: True
         self.execute: Callable[[Any, Words], Any] | None = None  # the handler for EXEC
 
@@ -101,7 +101,11 @@ class Watches:
         return watch in self._keys
 
     def add(self, watch: Watch, keys: Collection[Key], is_new: bool) -> None:
-        """Add keys to a watch. A watch that is neither new nor known stays broken."""
+        """Add keys to a watch. A watch that is neither new nor known stays broken.
+
+        `is_new` is true for a client's first WATCH in this database. A later WATCH must not bring
+        back a watch that a change has ended in between.
+        """
         for key in keys:
             self._break_stale(key)  # earlier changes must not break this watch
         if is_new or watch in self._keys:
@@ -175,6 +179,8 @@ class Watches:
         """Called by `KeyListeners` when a command fetches a container, which it may change."""
         if self.runs_replicated():
             held = copy_contents(value)
+            # The first fetch saves the contents. A later one compares them, and so notices what the
+            # commands in between have changed.
             if held is None or self._before.setdefault(key, held) != held:
                 self.touched(key)
 
