@@ -36,8 +36,17 @@ These words recur:
 - A *shape* lists the fields and commands of a machine's class.
 - A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
 - A *record* is a class with named fields, such as a dataclass, or an instance of one.
-- A `Release` is one version of a machine's class as a node runs it. During a *rollout*, nodes
-  have several.
+- A `Release` is one version of a machine's class as a node runs it. During a *rollout*, or rolling
+  upgrade, a node has several, which form the machine's *lineage*. The one that matches the stored
+  state is *active*, or *in charge*. A *migration* converts the state to the next version.
+- The *catalog* is a replicated store with an *entry* for each machine: its version, its stored
+  types, and the progress of its migration.
+- A *store* is a keyspace like a Redis database. Each table has one, and a machine's other fields,
+  its *single values*, share one. An item's *name* is the text of its key.
+- A call's *words* are the command's name and its arguments. Python callers *pin* the name to a
+  version, as in `orders.add@2`, so that a version with another meaning refuses the call.
+- A *generated default* comes from a factory such as `uuid4`. Each decoding would make up another
+  value, so it must be stored before anybody sees it.
 
 All of this runs in the serving process, one command at a time, except that callers encode their own
 arguments and decode their answers.

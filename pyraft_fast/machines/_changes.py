@@ -86,18 +86,20 @@ class Changes(Generic[M]):
         is_lazy: bool = False,
         backlog_bytes: int = 0,
     ) -> None:
-        self._is_lazy = is_lazy
+        self._is_lazy = is_lazy  # the dicts in the whole state decode their items on access
         self._feed = machines.feed
         self._kind = kind
-        self._key = changed_key(kind)
+        self._key = changed_key(kind)  # marks this machine's changes in the shared feed
         self._read_state = machines.reading(kind, self._feed.whole)
-        self._earlier_views = {*map(id, machines.earlier_parts(kind))}  # dicts have no hash
+        # The views of earlier versions, for `_needs_migration`. They have no hash, so we keep ids.
+        self._earlier_views = {*map(id, machines.earlier_parts(kind))}
         self._read = read
         self.position = since  # of the last change returned
         self.number: int | None = None  # of the next change in the feed
         if not isinstance(backlog_bytes, int) or backlog_bytes < 0:
             raise ConfigError(f"backlog_bytes is a number of bytes, not {backlog_bytes!r:.100}")
         self.backlog_bytes = backlog_bytes
+        # The feed then keeps up to that many bytes of the changes that this reader has yet to see.
         if backlog_bytes:
             self._feed.keep_for(self)
 
@@ -167,7 +169,8 @@ class Changes(Generic[M]):
         while True:
             # Find the reader's position in the buffer. The number stays None if it is not there.
             if self.number is None and self.position is not None:
-                if not feed.cluster() and not feed.has_ended:  # the node is still starting
+                # A position includes the cluster's id, which a starting node does not know yet.
+                if not feed.cluster() and not feed.has_ended:
                     yield RETRY_SECONDS
                     continue
                 self.number = feed.find(self.position)
@@ -204,7 +207,10 @@ class Changes(Generic[M]):
         return id(record.view) in self._earlier_views and self._is_new(record)
 
     def _is_new(self, record: BufferedChange) -> bool:
-        """Whether the reader has yet to see a change. It may come from a node ahead of ours."""
+        """Whether a change comes after the reader's position.
+
+        That position may come from a node that is ahead of ours, so even a new change may not.
+        """
         at = self.position
         return at is None or (record.entry, record.place) > (at.entry, at.place)
 
@@ -228,7 +234,7 @@ class Changes(Generic[M]):
         try:
             yield read
         finally:
-            read.leave()
+            read.leave()  # withdraws the read if it is still waiting
         if isinstance(read.value, Unavailable):  # a read is always safe to repeat
             if not self._feed.has_ended:
                 yield RETRY_SECONDS
@@ -243,6 +249,9 @@ class Changes(Generic[M]):
             state = making.get(0)
 
         self.number = whole.next
+
+        # The state includes all of `whole.entry`. Places start at 1, so this position lies just
+        # before the first change of the next entry.
         self.position = Position(self._feed.cluster(), whole.entry + 1, 0)
         return Change(self._kind, None, None, state, self.position)
 
@@ -273,7 +282,7 @@ def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
             state.update(
                 (field_of(view, name), form.fetch(stored[name]))
                 for name, form in forms
-                if name in stored and name != VERSION
+                if name in stored and name != VERSION  # VERSION is our own hidden field
             )
     return state
 
@@ -302,6 +311,7 @@ class Condition(AwaitableCall[T]):
         return self._take(found)
 
     def _give_up(self) -> None:
+        """Withdraw the read, for a task that ends before it has begun to wait."""
         self._read.leave()
 
     def _take(self, found: Any) -> T:

@@ -3,13 +3,15 @@
 The server knows only handlers: functions of a node and a list of words, with some properties. For a
 method such as `Orders.add`, this module builds that handler and its hooks:
 
-- `prepare` checks a new write's arguments on the caller's node, and fills in generated defaults.
+- `prepare` checks a new write's arguments on the caller's node, before they enter the log, and
+  fills in generated defaults. A parameter that needs this has an *intake*, an object that does it.
 - `idle` tries a write there, in a *dry run*. One that changes nothing need not enter the log.
 - `waiting` blocks a caller whose method has called `self.wait()`.
 
-During an upgrade, the program has several versions of the class. Each is a *release*, and together
-they are the machine's *lineage*. Python callers *pin* a name to their version, as in
-`orders.add@2`.
+These hooks run the program's code, which may hang or crash the node. A remote client would then
+send the same call to the next node, and bring that down too. So remote calls and dry runs go
+through `executor.guard`, which sets a time limit, and refuses a call that has brought down another
+node. A call whose source is PROGRAM comes from this process, and not from a remote client.
 """
 
 from __future__ import annotations
@@ -61,7 +63,9 @@ class MachineCommand:
     def spec(self) -> list[Any]:
         """Register a write with the executor, and return the command's entry for the handler table.
 
-        That has pyraft's form: the handler, its flags, and the least and most arguments.
+        That has pyraft's layout: the handler, its flags, and the least and most arguments. The
+        flags are "we" for a write that goes through the log, and "r" for a read. A maximum of 0
+        means no limit.
         """
         name = self._name
         lineage = self._lineage
@@ -69,6 +73,8 @@ class MachineCommand:
         is_write = any(method.is_write for method in methods.values())
 
         if is_write:
+            # A batch of calls carries the sum of their checksums, which shows the leader whether
+            # the sender has the same types as it has. With `1 +`, every call changes that sum.
             schema_checksum = 1 + checksum(
                 [[at, lineage.releases[at].types[name]] for at in methods]
             )
@@ -80,13 +86,19 @@ class MachineCommand:
         earlier = {version: self._handler(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
+            # The handler table holds only the newest handler, so that carries its version number
+            # and the earlier handlers, for use while the cluster still runs an earlier version.
             mark(newest, stated=DeclaredVersion(version, earlier))
         is_variadic = any(method.more is not None for method in methods.values())
         most = 0 if is_variadic else max(method.most for method in methods.values())
         return [newest, "we" if is_write else "r", min(self._arguments_min.values()), most]
 
     def usual_spellings(self) -> list[str]:
-        """The spellings that are found without being converted. Redis clients send capitals."""
+        """Return the spellings of the command's name that callers are likely to send.
+
+        Each is registered, so that looking it up needs no `lower()` and no removal of the pin.
+        Redis clients send capitals.
+        """
         spellings = [self._name, *(method.pinned for method in self._methods.values())]
         if self._name.isascii():  # "straße" in capitals is another name
             spellings.append(self._name.upper())
@@ -125,7 +137,10 @@ class MachineCommand:
                 raise self._lineage.mismatch(self._name, self._newest_version, version)
 
     def _make_run(self, version: int) -> CommandRun:
+        """Build the object that parses a call's arguments and runs one version's method."""
+
         def is_plain(parameter: Parameter) -> bool:
+            """Whether a word that has the declared class, such as `int`, can skip its parser."""
             return parameter.form.is_simple and (method.is_write or parameter.intake is None)
 
         lineage = self._lineage
@@ -145,8 +160,14 @@ class MachineCommand:
             method.waits,
             partial(lineage.admit, release, method),
         )
-        if release is lineage.newest:  # the caller expects its own classes
+
+        # This program's callers use the newest classes. So only that release may answer a read with
+        # its own objects, and the others must answer with plain data.
+        if release is lineage.newest:
             run.own_name = method.pinned
+
+        # A migration may add a field with a generated default after a call was prepared. `screen`
+        # refuses such a call. Version 1 needs none, since no migration leads to it.
         if method.is_write and version > 1:
             run.screen = _missing_default_check(method)
         return run
@@ -157,6 +178,7 @@ class MachineCommand:
             return parameter.read if parameter.intake is None else parameter.intake.accept
         if not parameter.form.has_records:
             return parameter.read
+        # A newer caller's record may have fields that our class lacks. They must be stored too.
         return keeping_unknown(parameter.read, parameter.form, self._transaction.note_unknown)
 
     def _handler(self, version: int) -> Handler:
@@ -169,7 +191,9 @@ class MachineCommand:
         switch = self._switch
 
         def write(node: Any, words: Words) -> Any:
-            transaction.tracker.check_write(method.name)  # a read may have looked this function up
+            # A plain read handler could fetch this function from the handler table and call it.
+            # That would change only one node, so it raises here.
+            transaction.tracker.check_write(method.name)
             return run.write(node, words)
 
         def read(node: Any, words: Words) -> Any:
@@ -177,6 +201,10 @@ class MachineCommand:
 
         handler = write if method.is_write else read
         handler.__doc__ = method.help
+
+        # `level` is the lowest agreement level that has all the features of this class. `codes`
+        # returns the checksums by which old logs identify the method's code. Both must match those
+        # of pyraft-fast 0.8, so they use `former`, the class as 0.8 describes it.
         mark(
             handler,
             level=self._lineage.old_logs.level_of(release.former.shape),
@@ -187,6 +215,8 @@ class MachineCommand:
             is_internal=any(other.is_internal for other in methods),
         )
         if method.is_write:
+            # A log entry runs `applied`, which skips the check in `write`. A write that `grows` is
+            # refused at the memory limit.
             mark(handler, applied=run.write, prepare=self._preparing(version), grows=method.grows)
             if method.waits or method.is_idle:
                 mark(handler, idle=self._dry_run)
@@ -195,12 +225,16 @@ class MachineCommand:
     def _dry_run(self, node: Any, words: Words) -> Any:
         """Try a write on this node. Returns its answer, or NotImplemented if it needs the log.
 
-        Only writes that ask for it are tried, because a try skews chance. It counts if it changes
-        nothing, and is repeated on the leader otherwise. So a raffle with a chance of 1 in 50 would
-        have to be won twice, which happens once in 2,500 calls.
+        Only writes with `waits=True` or `idle=True` are tried, because a dry run distorts random
+        outcomes. Its result is final if it changes nothing, and otherwise the leader runs the write
+        again, with new random numbers. So a raffle with a chance of 1 in 50 would have to be won
+        twice, which happens once in 2,500 calls.
         """
         run = self._switch.find(words)
         method = self._methods[self._lineage.active]
+
+        # `executor.idle` names the writes whose last call changed nothing. The executor updates it
+        # from the results in the log.
         is_worth_trying = method.is_idle and self._name in self._executor.idle
         if not (method.waits or is_worth_trying):
             return NotImplemented
@@ -212,37 +246,43 @@ class MachineCommand:
             return NotImplemented
 
         answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
-        if answer is NotImplemented:  # or 20 queued calls would all run twice, without a break
+
+        # This call changes something, so stop trying until one changes nothing again. If we waited
+        # for its result, all calls that are queued behind it would run twice too.
+        if answer is NotImplemented:
             self._executor.idle.discard(self._name)
         return answer
 
     def _preparing(self, version: int) -> Callable[[list[Any]], None] | None:
-        """The gate's check of a new write's arguments, if it needs one."""
+        """Build the `prepare` hook of a version, or return None if no argument needs one."""
         method = self._methods[version]
         is_earlier = version < self._newest_version
         intakes = [parameter.intake for parameter in method.parameters]
         preparation = CallIntake(intakes, method.more.intake if method.more else None)
 
         def prepare(words: list[Any]) -> None:
-            wanted = words[0].partition("@")[2]
+            wanted = words[0].partition("@")[2]  # the pinned version; Redis clients send none
             if wanted:
                 self._lineage.check_pin(method, version, int(wanted))
             if is_earlier:
                 self._check_count(version, words)
             if is_earlier and wanted:
                 self._check_fields(version, words)
+            # Validators must behave alike in every thread, so they do not see its event loop.
             with_loop(None, preparation.run, words, bool(wanted))
 
         def guarded(words: list[Any]) -> None:
             if source_of(words) is PROGRAM:
                 prepare(words)
-            else:  # a client takes the call to the next node if a validator hangs on this one
+            else:  # a validator that hangs must not take down one node after another
                 self._executor.guard.run_remote_read(check, words)
 
         def if_needed(words: list[Any]) -> None:
             if preparation.is_needed(words):
                 guarded(words)
 
+        # The guard takes any object with `name` and `read`. Validators and the checks of an earlier
+        # version run for every call. Otherwise only calls that need completing are prepared.
         check = SimpleNamespace(name=method.name, read=prepare)
         if preparation.has_checks or is_earlier:
             return guarded
@@ -267,11 +307,11 @@ def waiting(
 ) -> Wait:
     """Build the `Wait` that blocks a caller until an item that its command looked at changes.
 
-    Writes take turns if they are identical, or have named the same `line` to wait in. Each is tried
-    on this node's data before it goes into the log. A condition of `node.until` has no `executor`.
+    `nothing` has the arguments of `self.wait()`. A condition of `node.until` has no `executor`.
     Raises CommandError if the command may not wait.
     """
     transaction = run.transaction
+    # `looks` lists the items that the command has read. It is None without `waits=True`.
     if transaction.looks is None:
         if is_write and executor is not None and run.name in executor.timer_writes:
             raise CommandError("a write cannot wait while a timer runs it: set another timer")
@@ -285,6 +325,10 @@ def waiting(
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)
 
+    # A change wakes all blocked reads that can finish. A write may consume the item that it waited
+    # for (`takes`), so writes with the same `share` are woken one at a time. They have the same
+    # share if their words are equal, or if they call one command and name the same `line`. `room`
+    # says how many to wake: 1 if the command could now finish on this node, or else 0.
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
         keys,
@@ -305,7 +349,7 @@ def _can_finish(
             answer = run.read(words)
         elif is_write:
             answer = executor.guard.dry_run(run.dry_run, words)
-        else:  # a client takes the call to the next node if it crashes or hangs on this one
+        else:  # a remote read that hangs must not take down one node after another
             answer = executor.guard.run_remote_read(run, words)
     except Exception:  # wake the caller, so that it gets the error
         return True

@@ -69,7 +69,11 @@ def changed_key(kind: type[Machine]) -> tuple[str, str]:
 
 
 class Machines:
-    """A node's machines. Every node adds them before it starts. `is_checked` has no effect."""
+    """A node's machines. Every node adds them before it starts. `is_checked` has no effect.
+
+    `in_direct_read()` tells whether the running command is a read in its caller's thread.
+    `cluster()` returns the cluster's id, or 0 until that is known.
+    """
 
     def __init__(
         self,
@@ -79,19 +83,21 @@ class Machines:
         cluster: Callable[[], int] = int,
     ) -> None:
         self._node = node
+        # Changes how machines behave while the cluster, or an old log, is at an earlier level.
         self._earlier_levels = EarlierLevels(self.find)
         self._transaction = MachineTransaction(
             node.store, rules_of, self._earlier_levels.enter, in_direct_read, cluster
         )
         self.feed = Feed(self._transaction)
+        # Readers of changes must be told when all data are replaced, as by a snapshot.
         node.store.changes.on_replaced = self.feed.replaced
         self._executor = MachineExecutor(self._transaction, self._find_view, lambda: self.versions)
         self.versions: Registry = Registry(self._transaction, self._executor, self._earlier_levels)
         self._views: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by store and version
-        self._others: dict[int, Any] = {}  # by the id of each machine
+        self._others: dict[int, Any] = {}  # the proxies for `self.other`, by the id of the machine
         self._known: dict[type[Machine], Machine] = {}
         self.methods: dict[str, Method] = {}  # the newest version of each command
-        self.pinned_names: dict[str, str] = {}
+        self.pinned_names: dict[str, str] = {}  # such as "orders.add@2" for "orders.add"
 
     def __contains__(self, kind: type[Machine]) -> bool:
         return kind in self._known
@@ -147,6 +153,7 @@ class Machines:
             self._others[id(release.machine)] = OtherMachine(release.machine)
             for view in (release.machine._fields, *release.tables.values()):
                 self._views.setdefault(view.store_name, (lineage, {}))[1][release.version] = view
+                # With several versions, the view must be chosen anew for each change or expiry.
                 if len(releases) == 1:
                     self._executor.add_sole_view(view)
                 else:
@@ -189,7 +196,7 @@ class Machines:
         fields = StoredFields(
             machine_name,
             transaction,
-            {**shape.fields, **shape.implicit},
+            {**shape.fields, **shape.implicit},  # implicit fields have no annotation
             shape.defaults,
         )
         tables = {
@@ -201,7 +208,7 @@ class Machines:
             self._node.store.changes.on_expired[view.store_name] = view.expired
 
         # From here on, tables go by their attribute names, which may differ from the stored ones.
-        fields.attributes = shape.stated
+        fields.attributes = shape.stated  # the attribute for each `Stored(name=...)`
         tables = {shape.attribute(name): table for name, table in tables.items()}
         for name, table in tables.items():
             table.attribute = name
@@ -214,11 +221,13 @@ class Machines:
             _others=partial(self._other, machine_name),
             _random=self._random,
         )
+        # from now on, before each command, since a cached result would go stale
         reset_caches(machine)
         return machine
 
     def _random(self) -> random.Random:
         """The generator for the running command. A write that the leader executes has its own."""
+        # `captured` collects such a write's changes for the log, and is None for other commands.
         return self._node.random if self._transaction.captured is None else self._executor.random
 
     def _find_view(self, store_name: str) -> StoreView | None:
@@ -276,12 +285,14 @@ class Machines:
         transaction = self._transaction
         try:
             machine = lineage.admit_other(lineages[caller], wanted)
-            if lineage.conflict:
+            if lineage.conflict:  # the reason why this program cannot use the stored state
                 raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
         except TryAgain as error:
+            # `deferred` makes the command fail even if the program catches the error.
             raise transaction.deferred(error) from None
         other: Any = self._others[id(machine)]
         if (machine.machine_version or 1) < wanted:
+            # The other machine is not migrated yet, so only its unchanged commands may be called.
             other = EarlierMachine(other, kind, lineage.other_mismatch(wanted))
         return cast(Machine, other)
 
@@ -324,16 +335,22 @@ class Machines:
         release = lineage.newest
 
         def admit(name: str) -> bool:
+            """Raise unless the newest class can read the state now."""
             if patience is not None and lineage.active < release.version:
                 machine.wait(*patience)
             is_converting = patience is None and bool(lineage.entry.converting)
+
+            # A conflict says why this program cannot use the state. One with an earlier version
+            # does not concern the newest class.
             has_conflict = lineage.conflict and lineage.version >= release.version
             if lineage.active != release.version or has_conflict or is_converting:
                 raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
             if patience is None and release.awaits_defaults():
                 raise TryAgain(f"{lineage.name} is still waiting for the default of a new field")
+            # If the catalog has no entry yet, this notes the version among the machine's fields.
             return lineage.stamp(release)
 
+        # A command without parameters, whose result is passed on unencoded, and which may wait.
         run = CommandRun(
             self._transaction,
             machine,

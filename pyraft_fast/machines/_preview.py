@@ -41,7 +41,8 @@ SINGLE_VALUES: Final = "single values"  # the fields that are no dicts; no field
 def preview(release: Release, part: str, offset: int, key: str | None) -> Any:
     """The page of `part` at `offset`, or its item `key`. Call it in a read. Raises CommandError.
 
-    For an unknown part it takes the largest dict, since a new release may have removed a field.
+    An unknown part gives the largest dict, and no error. A page that is still open in a browser may
+    ask for a field that a new release has removed.
     """
     machine = release.machine
     shape = release.shape
@@ -99,7 +100,7 @@ def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dic
         keys = [_read_key(table, wanted)]
 
     length_max = CELL_LENGTH_MAX if wanted is None else ITEM_LENGTH_MAX
-    key_redactor = Redactor(release, table.names, name)
+    key_redactor = Redactor(release, table.names, name)  # `names` is the keys' type
     redactor = Redactor(release, table.form, name)
     items = []
     for key in keys:
@@ -169,6 +170,8 @@ class Redactor:
                 data["arguments"] = REDACTED
                 data["error"] = value.error and REDACTED  # it may quote them
 
+        # A record's own fields say which of them are secret. Any other item has only its key as a
+        # name, so `settings["password"]` is hidden by that.
         if self._has_records and isinstance(data, dict):
             return data
         if isinstance(data, list) and hasattr(value, "_fields"):  # a NamedTuple
@@ -208,7 +211,8 @@ def _text(data: Any, length_max: int) -> str:
 
 
 def _leaf_text(value: Any) -> str:
-    """The text of a value that JSON lacks, as a client would send it."""
+    """Return readable text for a value that JSON has no type for, such as bytes or a date."""
     if isinstance(value, bytes | bytearray):
+        # A character has at most 4 bytes in UTF-8, so this is enough to fill the longest cell.
         return value[: 4 * ITEM_LENGTH_MAX].decode(errors="backslashreplace")
     return str(msgspec.to_builtins(value, enc_hook=str))

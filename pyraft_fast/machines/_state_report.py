@@ -1,7 +1,10 @@
 """Builds the reply to RAFT.STATE: the state of a machine as JSON, for people to look at.
 
-The command is declared in `_commands.admin.raft_control`, because every `BaseWorker` has it and
-ACL rules may name it, even where no machine exists.
+`RAFT.STATE machine [field [FROM offset | ITEM key]]` shows all fields, one field, a later page of a
+dict, or one item. Fields whose names begin with "@" are our own bookkeeping, and are left out.
+
+The command is declared in `_commands.admin.raft_control`, because ACL rules may name it even on a
+node that has no machines.
 """
 
 from __future__ import annotations
@@ -37,8 +40,8 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
     """Return `{"machine", "version", "fields"}`. Each field has its `type`, and its `value` if set.
 
     A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page
-    or 0. A page is as current as any read, so items that are removed between two pages shift the
-    rest. The first page of several may have `stored`, which says where a backup has the dict.
+    or 0. Each page is a separate read, so items that are removed between two pages shift the rest.
+    The first page of several may have `stored`; see `_stored`.
     """
     name = str(words[1])
     if name not in lineages:
@@ -46,6 +49,7 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
         raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
     shape = lineages[name].newest.shape
     stored = lineages[name].newest.machine._fields.data
+    # An implicit field has no annotation, and is shown only once a write has assigned it.
     assigned = {field: form for field, form in shape.implicit.items() if field in stored}
     forms = {shape.attribute(name): form for name, form in (shape.fields | assigned).items()}
     tables = [*map(shape.attribute, shape.tables)]
@@ -81,10 +85,19 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
 
 
 def _stored(lineage: Lineage, attribute: str) -> dict[str, Any]:
-    """The store of a dict in a backup, if a reader without the program would find these values."""
+    """Tell the command-line tool how to read a whole dict from a backup, without paging.
+
+    The tool lacks the program's classes. So the result is empty unless the stored data look just as
+    we would show them. `title` is the store's name. `serial` counts the changes of the catalog
+    entry, and lets the tool notice that the types have changed before the backup was taken. With
+    `is_raw`, values are stored as they are, and not as msgpack.
+    """
     entry = lineage.entry
     table: StoredDict = vars(lineage.newest.machine)[attribute]
     field, traits = table.store_name.partition(".")[2], table.form.traits
+
+    # The stored items must have all their defaults, and no data left over from removed fields. The
+    # catalog can vouch for that only if it describes this very class.
     is_complete = field in entry.complete or not traits.has_defaults
     is_known = lineage.is_recorded(lineage.newest) and not entry.removed and is_complete
     if not (is_known and traits.is_shown_as_stored and table.names.kind in (str, int)):
@@ -104,13 +117,14 @@ def _field(machine: Machine, name: str, form: ValueType) -> dict[str, Any]:
 
 
 def _table(table: StoredDict, offset: int, most: int, item: Any) -> dict[str, Any]:
+    """Return up to `most` items from `offset` on, or only the one whose key is `item`."""
     count = len(table)
     keys: Iterable[Any]
     if item is None:
         keys = map(table.key_of, _names(table, min(offset, count), min(offset + most, count)))
     else:
         try:
-            key = table.names.read(item)
+            key = table.names.read(item)  # `names` is the type of the keys
         except (msgspec.DecodeError, ValueError):
             raise CommandError(f"the keys of {table.store_name} are {table.names.title}") from None
         keys = [key] if key in table else []
@@ -140,13 +154,16 @@ def _secret_commands(table: StoredDict) -> set[str]:
 
 
 def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
-    if isinstance(timer, str):  # it was cut
+    if isinstance(timer, str):  # `_encoded` has cut it to a text, which may show the arguments
         return MASK
     return {**timer, "arguments": MASK}
 
 
 def _names(table: StoredDict, start: int, stop: int) -> Iterable[str]:
-    """Some names in order. Skipping to each page would make a whole listing quadratic."""
+    """Return the names of the items at the positions from `start` up to `stop`."""
+    # `keys_at` jumps to a position, whereas skipping to each page makes a whole listing quadratic.
+    # But it sees only the store, so it would be wrong if this read has changed or may change items,
+    # or if expired ones have yet to be removed.
     if table.changes or table.held or table.store.has_due:
         return islice(table.in_order(), start, stop)
     return keys_at(table.data, [*range(start, stop)])

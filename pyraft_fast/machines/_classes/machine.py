@@ -103,6 +103,8 @@ class Command(Generic[M, P, R]):
 
     `@write` and `@read` put this descriptor in the method's place, with their options. Through
     `self`, it is an ordinary method that runs as part of the current command.
+
+    `write` explains the options.
     """
 
     def __init__(
@@ -134,7 +136,7 @@ class Command(Generic[M, P, R]):
     def __get__(self, machine: M | None, kind: type[M]) -> Any:
         if machine is None:
             return self
-        if "_work" not in machine.__dict__:
+        if "_work" not in machine.__dict__:  # only an instance that a node has made has this
             return self._without_node(machine)
         return self._inner.__get__(machine, kind)
 
@@ -322,6 +324,7 @@ class Machine:
     _random: Callable[[], random.Random]
     _others: Callable[[type[Machine]], Machine]
 
+    # These are attributes so that `_legacy` can replace them on an instance, to replay old logs.
     __assign_table, __assign_attribute, __waiting = assign_table, assign_attribute, NothingYet
 
     def __init_subclass__(
@@ -340,6 +343,7 @@ class Machine:
         cls.machine_since = since
         cls.machine_earlier = tuple(earlier)
         cls.machine_drops = (drops,) if isinstance(drops, str) else tuple(drops)
+        # Half of the limit is left for the method's part of a command's name, as in "orders.add".
         if not _NAME.fullmatch(cls.machine_name) or len(cls.machine_name) > NAME_LENGTH_MAX // 2:
             raise ConfigError(
                 f"{cls.__name__}: {cls.machine_name!r} cannot be a machine's name: use lowercase "

@@ -42,8 +42,11 @@ class Savepoint:
 
     def __init__(self, transaction: MachineTransaction, is_read: bool) -> None:
         self.outer = transaction.savepoint
+        # An inner read is always undone, so the views must not count on it to store a default.
         self.is_read: bool = is_read or (self.outer is not None and self.outer.is_read)
+        # the saved items, by their view's id and their name
         self._noted: set[tuple[int, str]] = set()
+        # the saved objects by id; holding them keeps the ids unique
         self._objects: dict[int, Any] = {}
         self._orders: dict[int, tuple[dict[str, Any], list[str]]] = {}
 
@@ -60,7 +63,9 @@ class Savepoint:
         if (id(view), name) not in self._noted:
             self._noted.add((id(view), name))
 
-            # The view has its decoded value, pending change and expiry, and marks it in three sets.
+            # The view has the item's decoded value, pending change and expiry. Its three sets say
+            # whether the command has assigned, removed or read the item. `restore` runs last, and
+            # tells the indexes and the order of keys. GONE stands for an absent entry.
             self._steps.append(partial(view.restore, name, view.edits))
             for items in (view.held, view.changes, view.deadlines):
                 self._steps.append(partial(_put_back, items, name, items.get(name, GONE)))
@@ -100,6 +105,7 @@ class Savepoint:
 
     def roll_back(self, transaction: MachineTransaction) -> None:
         """Undo everything since the savepoint."""
+        # Undo all assignments to whole dicts. A step then brings back those from before the call.
         if transaction.assignments is not None:
             transaction.assignments.undo()
         for step in reversed(self._steps):
@@ -177,6 +183,7 @@ class EarlierMachine:
                 own[name] = vars(other)[name]
 
     def __getattr__(self, name: str, value: Any = None) -> NoReturn:
+        # `deferred` makes a TryAgain fail the command even if the program catches it.
         raise self._transaction.deferred(self._refusal)
 
     __setattr__ = __getattr__
@@ -195,7 +202,7 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
     """Run another machine's command under a savepoint, and return its answer."""
     bound = method.signature.bind(*args, **kwargs)
     given = bound.arguments
-    in_order = (*method.parameters, method.more)
+    in_order = (*method.parameters, method.more)  # `more` is the `*args` parameter, or None
     parameters = dict(zip(method.signature.parameters, in_order, strict=False))
     for name, value in given.items():
         parameter = parameters[name]
@@ -228,6 +235,7 @@ def _checked(parameter: Parameter, value: Any) -> Any:
 
     If that changes nothing, the caller's own object is returned, as in an ordinary Python call.
     """
+    # A parameter has an intake if it needs validation. True stands for a Python caller.
     read = parameter.read if parameter.intake is None else parameter.intake.accept
     checked = read(parameter.form.plain(value), True)
     is_same = parameter.form.kind is Any or (type(checked) is type(value) and checked == value)

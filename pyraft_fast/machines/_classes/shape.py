@@ -90,15 +90,15 @@ class Method(NamedTuple):
     # The function as its class defines it.
     function: Callable[..., Any]
     is_write: bool
-    waits: bool
-    grows: bool
+    waits: bool  # it may call `self.wait`
+    grows: bool  # it may need more memory, and so is refused at the memory limit
     parameters: tuple[Parameter, ...]
     more: Parameter | None
     answer: ValueType
     signature: inspect.Signature
     since: int  # the first version of the machine in which it has this meaning
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
-    is_internal: bool
+    is_internal: bool  # only the node's own program may call it
     skipped: tuple[range, ...]  # versions that `since` does not cover; see `_skipped`
     is_idle: bool  # its author says that most calls change nothing
 
@@ -160,7 +160,7 @@ class Method(NamedTuple):
         """The function, with all parameters in the order of a command's words."""
         function = with_fresh_defaults(self.function)
         keywords = self.keywords
-        count = 1 + len(self.parameters) - len(keywords)
+        count = 1 + len(self.parameters) - len(keywords)  # the 1 is for `self`
 
         def call(*args: Any) -> Any:
             return function(*args[:count], **dict(zip(keywords, args[count:], strict=False)))
@@ -179,7 +179,8 @@ class Method(NamedTuple):
         """A call from Python as the words of a command. Raises TypeError as the method would.
 
         The words end with the last argument that is given, since an older node may lack the later
-        parameters. A timer's words (`is_stored`) keep the defaults that follow a keyword.
+        parameters. With `is_stored`, which is for timers, a call that skips a parameter or passes a
+        keyword-only one gets all remaining defaults too.
         """
         if kwargs or self.keywords or not self.least <= len(args) <= (self.most or len(args)):
             bound = self.signature.bind(*args, **kwargs)
@@ -204,8 +205,11 @@ class FieldMigration(NamedTuple):
     source: str
     old: ValueType
     function: Callable[[Any], Any]
-    returns_record: bool  # by its annotation
-    kept: frozenset[str] = frozenset()  # fields of the new records, whose stored data must survive
+    returns_record: bool  # the function is annotated to return a record
+
+    # The names of the fields in the new type's records, which the migration fills in. If old data
+    # already have such a field, although `old` does not declare it, it must not be lost.
+    kept: frozenset[str] = frozenset()
 
 
 class Shape(NamedTuple):
@@ -219,13 +223,19 @@ class Shape(NamedTuple):
     methods: Mapping[str, Method]  # by the name in the class
     indexes: Mapping[str, Index[Any]]
     steps: Mapping[str, FieldMigration]  # by the field that they fill
-    table_classes: Mapping[str, Callable[..., StoredDict]]
+    table_classes: Mapping[str, Callable[..., StoredDict]]  # the constructor of each table's view
     empties: frozenset[str]  # fields whose default is not declared, but an empty collection
     implicit: dict[str, ValueType]  # fields without an annotation, which schemas leave out
     timers: Mapping[str, Method]  # the hidden writes that run timers, by field
     known_codes: dict[str, tuple[int, int]]  # the cache of `codes`, by command
-    stated: dict[str, str]  # the attribute for each name in a `Stored(name=...)`
-    drops: list[str]  # stored names of whole fields; the types know the dropped fields of records
+
+    # `Annotated[int, Stored(name="old")]` lets a renamed attribute keep its stored name. This maps
+    # each such stored name to its attribute.
+    stated: dict[str, str]
+
+    # The stored names of the whole fields that a migration deletes. Dropped fields of records are
+    # in their form's `traits.dropped` instead.
+    drops: list[str]
 
     def attribute(self, field: str) -> str:
         """A field's name in the class."""
@@ -280,6 +290,7 @@ class Shape(NamedTuple):
         types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
         for cls in classes:
             total += fingerprint(cls)
+        # Fold the sum into 32 bits, avoiding 0, which means that the source is not available.
         return (total + zlib.crc32(" ".join(types).encode())) % (2**32 - 1) + 1 if total else 0
 
 
@@ -328,6 +339,7 @@ def _inspect(kind: type[Machine]) -> Shape:
         )
 
     # All checks have passed, so the class can get its descriptors.
+    # Class attributes without an annotation, such as `count = 0`, become fields too.
     implicit = implicit_fields(kind, {*hints, *base, *state.names.values(), "_shape"})
     for name, place in (*state.places.items(), *implicit.items()):
         setattr(kind, name, place)
@@ -377,7 +389,7 @@ class StateFields:
         self.tables: dict[str, tuple[ValueType, ValueType]] = {}
         self.fields = {VERSION: ValueType(int, kind.__name__)} if kind.machine_version else {}
         self.defaults: dict[str, Any] = {}
-        self.places: dict[str, Field] = {}  # by attribute
+        self.places: dict[str, Field] = {}  # the descriptors to install in the class, by attribute
         self.table_classes: dict[str, Callable[..., StoredDict]] = {}
         self.empties: set[str] = set()
         self.timers: dict[str, Method] = {}
@@ -401,6 +413,7 @@ class StateFields:
         self.names[attribute] = name
         if stored and stored.name:
             self.stated[name] = attribute
+        # `Stored(missing=...)` gives the value for a state that lacks the field, as a default does.
         if stored is not None and stored.missing is not msgspec.UNSET:
             default = stored.missing
 
@@ -419,6 +432,7 @@ class StateFields:
             _, values = self.tables[name] = _table(kind, attribute, hint, annotated)
             self.table_classes[name] = _table_class(where, origin or hint, default, values)
         else:
+            # `bind` fills in the type variables of a generic base class.
             full = bind(annotated, kind, attribute)
             self.fields[name] = ValueType(
                 bind(hint, kind, attribute), where, hint, full, scope=scope_of(kind, attribute)
@@ -443,7 +457,7 @@ class StateFields:
 
     def drop(self, path: str) -> bool:
         """Note an entry of `drops` such as "tickets[].legacy". False for a whole field."""
-        first = re.split(r"[.[]", path)[0]
+        first = re.split(r"[.[]", path)[0]  # the machine's field: "tickets"
         name = self.names.get(first, first)
         rest = path[len(first) :]
         if name in self.tables and rest.startswith("[]") and "." in rest:
@@ -459,6 +473,8 @@ class StateFields:
 
     def _drop_inside(self, form: ValueType, start: str, given: str) -> None:
         """Tell a type to delete the field at the path `given`. `start` is the path to that type."""
+        # A path is not proper if it enters a class from inside that class. For comments whose
+        # replies are comments, ".replies[].spam" must be written as ".spam".
         spellings = spellings_of(form.codec, given)
         proper = [path for path, is_proper in spellings.items() if is_proper]
 
@@ -495,6 +511,8 @@ def _table(
     keys = form_of(bare_types[0], full_types[0], f"{where}, its keys")
     values = form_of(bare_types[1], full_types[1], where)
 
+    # Of the types that msgspec does not know, only immutable ones without parts can be keys, such
+    # as `Path`.
     if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_frozen):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
     if keys.traits.stated:
@@ -523,6 +541,7 @@ def _table_class(
         )
 
     if origin is not defaultdict:
+        # `Leases` is a table whose items do not age while the cluster is down.
         return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
     try:
         factory = getattr(default, "default_factory", None) or factory_of(values.codec)
@@ -630,7 +649,8 @@ def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tu
 def _hint_with_stored(function: Any, name: str, hint: Any, where: str) -> Any:
     """Return `hint`, or the full annotation of `name` if that has a `Stored`.
 
-    Constraints do not apply to answers or to old values, but a `Stored` decides a union's tags.
+    Constraints do not apply to answers or to old values, so the bare `hint` usually suffices. But a
+    `Stored(name=...)` sets the name by which the data identify a class in a union.
     """
     annotated = _hints(function, where, has_extras=True).get(name)
     return annotated if "Stored(" in repr(annotated) else hint
@@ -862,6 +882,8 @@ def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:
     if base is None or base.machine_name != kind.machine_name:
         return ()
 
+    # `last` becomes the latest version that is known to have the base's meaning. The versions
+    # between that and ours are skipped.
     last = base.machine_version or 1
     for cls in sorted(kind.machine_earlier, key=lambda cls: cls.machine_version):
         method = shape_of(cls).methods.get(name)

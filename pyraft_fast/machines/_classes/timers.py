@@ -130,7 +130,7 @@ class TimerTable(StoredDict):
         self._by_due: Index[Timer] = Index(store_name, "due").over(self)
         self._by_clock: Index[Timer] = Index(store_name, "clock", "due").over(self)
         self._by_command: Index[Timer] = Index(store_name, "command", "failures").over(self)
-        self._serial = 0
+        self._serial = 0  # counts the keys that `_new_key` has made
         self._firing: Timer | None = None  # the timer whose command is running
 
     def name_of(self, key: Any) -> str:
@@ -140,7 +140,7 @@ class TimerTable(StoredDict):
             return f"{{{', '.join(sorted(map(repr, key)))}}}"
         return str(key)
 
-    find_name = name_of
+    find_name = name_of  # lookups spell a key in the same way as assignments
 
     def touched(self, names: Any) -> None:
         """Report changed items. The scheduler is told too, since another timer may be next now."""
@@ -171,6 +171,8 @@ class TimerTable(StoredDict):
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
         """Encode an item. A write may have edited the timer in place, so its time is checked."""
+        # Only a write that runs ahead of the log, on the leader, has an overlay. Other writes run
+        # on every node, as in an old log, and must not be refused by a check that older nodes lack.
         if self.overlay is not None and isinstance(value, Timer):
             _check_due(value)
         return super().kept(form, name, value, before)
@@ -239,6 +241,7 @@ class TimerTable(StoredDict):
     def _new_key(self) -> str:
         """Make up a key. These keys grow, since timers of one instant run in the order of keys."""
         while True:
+            # it must fit into 8 hex digits, to sort as text
             self._serial = (self._serial + 1) % 16**8
             if (key := f"@{self.transaction.store.now_ms:x}{self._serial:08x}") not in self:
                 return key
@@ -252,6 +255,8 @@ class TimerTable(StoredDict):
         if len(words) < method.least or (len(words) > count and method.more is None):
             raise CommandError(f"{method.name} does not take {len(words)} arguments")
 
+        # `more` is the `*args` parameter. A parameter has an intake if it needs validation, and
+        # True says that the words come from Python, and not from a Redis client.
         parameters = [*method.parameters, *[method.more] * (len(words) - count)]
         values = [
             (param.read if param.intake is None else param.intake.accept)(word, True)
@@ -277,7 +282,9 @@ class TimerTable(StoredDict):
         words = [*timer.arguments]
         forms = self._writer(timer.command).forms
         for at, word in enumerate(words):
-            if forms and word is not None:  # an old enum's member counts by its name
+            # Lowering turns objects into data, and translates an old enum's member by its name.
+            # Surplus arguments belong to `*args`, whose form is the last one.
+            if forms and word is not None:
                 words[at] = plain(forms[min(at, len(forms) - 1)].root.lower(word, CONVERTED_CALL))
         timer, words = replace(timer, arguments=words), decode(encode(words))
 
@@ -302,6 +309,8 @@ class TimerTable(StoredDict):
 
         for form, at in _with_records(self._writer(command), words):
             if form.traits.has_defaults:
+                # Encoding the decoded value adds its defaults, but loses its unknown fields. So we
+                # note those first, and put them back afterwards.
                 unknown.note(form, words[at], values[at])
                 data = decode(encode(form.plain(values[at])))
                 words[at] = unknown.restore(None, form, data, values[at])
@@ -322,6 +331,7 @@ class TimerTable(StoredDict):
             return False
 
         if error:
+            # The cap of 20 only keeps the power small for a timer that has failed very often.
             pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
             timer.due, timer.failures = self._now + pause, timer.failures + 1
             timer.error = error
@@ -338,7 +348,9 @@ class TimerTable(StoredDict):
             for form, at in _with_records(method, timer.arguments):
                 self.transaction.note_unknown(form, timer.arguments[at], arguments[at])
             check_finished(self._functions[timer.command](machine, *arguments))
-        except Unavailable as refusal:  # the leader would take it for an outage, and try at once
+        # To the leader, this error means an outage, so it would retry the timer at once. As a
+        # CommandError, it counts as a failure, and the timer is postponed.
+        except Unavailable as refusal:
             raise CommandError(str(refusal)) from refusal
         finally:
             self._firing = None
@@ -363,6 +375,7 @@ class TimerTable(StoredDict):
         for clock in _distinct(self._by_clock, "clock"):
             due = clock, EPOCH + now_ms * MILLISECOND - self._correction(clock)
             for until, most in ((due, count), (clock, 1)):
+                # Both bounds are inclusive, and a bare `clock` covers all times with that clock.
                 keys = self._by_clock.keys(clock, until, limit=most + len(holds))
                 if keys := [key for key in keys if not self._is_held(key)][:most]:
                     break
@@ -488,7 +501,7 @@ def _distinct(index: Index[Timer], field: str) -> Iterator[str]:
     low = ""
     while timers := index.values(low=low, limit=1):
         yield getattr(timers[0], field)
-        low = getattr(timers[0], field) + "\0"
+        low = getattr(timers[0], field) + "\0"  # the smallest text that sorts after it
 
 
 def _with_records(method: Any, words: list[Any]) -> Iterator[tuple[ValueType, int]]:
@@ -508,6 +521,7 @@ def _refuse_renamed(command: str, record: Record) -> None:
     """
     given = record.codec.by_name(record.data)
     codec = record.codec
+    # A field has an `own_name` only if it is annotated with `Stored(name=...)`.
     lacking = [
         pair for pair in codec.fields if not (pair[0].stored_name in given or pair[0].own_name)
     ]

@@ -14,4 +14,16 @@ caller's node. `_server.machine_writes` decides when a write runs, and this pack
 
 Writes run in the serving thread. A read may also run in its caller's thread, under the data lock. A
 method that raises changes nothing, and storing a result never runs the method again.
+
+These words recur:
+
+- The leader's *pipeline* *computes* a write, which means that it runs it ahead of the log.
+  `transaction.captured` then collects its changes. That is None for a read, for a dry run, and for
+  a write that every node runs itself: one in an old log, or one that a plain handler calls.
+- A *dry run* tries a write on its caller's node, to see whether it would change anything or block.
+- An *unknown* field is in stored data but not in our class, since another release has written it.
+- The executor's *guard* runs reads and dry runs under a time limit. It also refuses a call that has
+  brought down another node, so that a client's retries cannot bring down all of them.
+- The transaction's *tracker* watches the node's Redis keys. Between `begin_machine_write` and
+  `end_machine_write`, they cannot be changed, since only this node would see the change.
 """

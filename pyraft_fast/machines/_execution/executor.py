@@ -54,7 +54,8 @@ from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import as_data
 
-# A packed answer has only values that RESP can carry, so only its size could stand in the way.
+# A `PackedAnswer` is an answer that is already msgpack. It has only values that the Redis protocol
+# can carry, so up to this size it needs no check.
 SENDABLE_BYTES: Final = 1 << 20
 CAPTURED_CALLS_FIRST: Final = 1 << 62  # a number that the calls in the pipeline never reach
 
@@ -63,7 +64,10 @@ FindRun: TypeAlias = Callable[[Words], CommandRun]
 
 
 class MachineExecutor(Executor):
-    """The executor of a node that has machines. `Executor` has the contracts of its methods.
+    """The executor of a node that has machines.
+
+    The leader calls `begin`, `run` for each call of a batch, and `end`. Once the results are
+    committed, every node calls `apply` or `store`, and then `answer` or `value_of`.
 
     `find_view` returns the active version's view of a store, if this program has one. `get_steps`
     returns the object that runs migrations, which is built from this executor and so comes later.
@@ -84,16 +88,17 @@ class MachineExecutor(Executor):
         self.writes: dict[str, FindRun] = {}
         self._get_steps = get_steps
         self._rng = SeededRandom(0)
-        self._calls = 0
-        self._seeded = 0
+        self._calls = 0  # counts the calls, so that each gets other random numbers
+        self._seeded = 0  # the call for which `_rng` was seeded; most calls never use it
         self._watches_unknown = False
         self._has_met_unknown = False
 
     def add_machine(self, timer_writes: Iterable[str]) -> None:
         """Register a version of a machine, with the hidden writes that run its timers."""
         self.timer_writes.update(timer_writes)
-        # Batches go to the leader only if this dict has an item. A migration needs that even if its
-        # machine has no writes.
+
+        # Batches go to the leader's pipeline only if this dict has an item. A migration's step, the
+        # command COMPUTED_STEP, needs that even if its machine has no writes.
         self.schema_checksums[COMPUTED_STEP] = 0
 
     def add_sole_view(self, view: StoreView) -> None:
@@ -101,7 +106,10 @@ class MachineExecutor(Executor):
         self._sole_views[view.store_name] = view
 
     def add_write(self, spelling: str, find: FindRun, schema_checksum: int) -> None:
-        """Register a write under one spelling of its name."""
+        """Register a write under one spelling of its name.
+
+        The checksum covers its types, and shows the leader whether a sender has the same ones.
+        """
         self.writes[spelling] = find
         self.schema_checksums[spelling] = schema_checksum
 
@@ -117,21 +125,28 @@ class MachineExecutor(Executor):
     # Computing
 
     def begin(self, in_flight: list[list[CallChanges]]) -> None:
+        """Start a batch. Its calls see the changes of these uncommitted batches, oldest first."""
         self._transaction.thread = get_ident()
         self._in_flight.begin(in_flight)
-        running_loop.hidden.hide()
+        running_loop.hidden.hide()  # methods must not see this thread's event loop
 
     def end(self) -> tuple[bool, int]:
+        """Finish a batch, and say for how long its results hold.
+
+        Returns whether its calls dealt with deadlines, and the time at which the first item that
+        they saw expires, or 0.
+        """
         running_loop.hidden.restore()
         self._watches_unknown = False
         return self._in_flight.end()
 
     def run(self, words: list[Any], failure: MakeFailure) -> Result:
+        """Compute one call. `failure` turns an exception of the program into its caller's error."""
         self._transaction.captured = []
         self._calls += 1
         try:
             result = self._compute(words, self._transaction.captured)
-        except Interrupted:
+        except Interrupted:  # the time limit has struck, and our caller will call `abort`
             raise
         except MemoryError:
             error: RaftException = CommandError(
@@ -174,16 +189,20 @@ class MachineExecutor(Executor):
         deltas = []
         for change in changes:
             if find is None:
-                # A migration may rename tables, so its overlays do not show what it has changed.
+                # A migration may rename tables, so the overlays may not show the values that it
+                # replaces. Its changes are therefore logged in full, without patches.
                 deltas.append(make_delta(change, change.items, list(change.removed)))
             else:
                 deltas.append(_short_delta(transaction.overlay_of(change.store_name), change))
         return answer_result(answer, changes, deltas)
 
     def capture(self, write: Callable[[], object]) -> CallChanges:
+        """Run a write between batches, and return its changes. No later call sees them."""
         transaction = self._transaction
         store = transaction.store
-        # In a child process, our count is a copy, and the parent's next call gets the same number.
+
+        # A migration may run this in a forked child, whose count the parent's next call repeats.
+        # The offset keeps the two from drawing the same random numbers.
         self._calls += 1
         self._seeded = self._calls
         self._rng.start_at(store.databases.seed, store.now_ms, CAPTURED_CALLS_FIRST + self._calls)
@@ -201,6 +220,7 @@ class MachineExecutor(Executor):
         return changes
 
     def watch_unknown(self) -> None:
+        """Until `end`, look out for unknown fields. A result that meets any must be dropped."""
         self._watches_unknown = True
         self._has_met_unknown = False
 
@@ -217,6 +237,7 @@ class MachineExecutor(Executor):
             self._has_met_unknown = run.has_met_unknown
 
     def abort(self, error: RaftException) -> Result:
+        """Clean up after an interrupted call, and make `error` its result."""
         self._transaction.captured = None
         self._transaction.end()  # the interruption may have struck while it cleaned up
         with contextlib.suppress(RuntimeError):
@@ -226,6 +247,7 @@ class MachineExecutor(Executor):
     # Applying
 
     def apply(self, words: list[Any], result: LoggedResult) -> None:
+        """Store the committed result of a call or of a migration's step."""
         if words[0] == COMPUTED_STEP:
             values = None if result.is_error else result.value()
             store = getattr(self, "store")  # noqa: B009 - a cpdef method
@@ -257,12 +279,12 @@ class MachineExecutor(Executor):
         """Load a change into a view, as if a call had just made it there, and commit it."""
         databases = self._transaction.databases
         try:
-            if change.is_cleared:
+            if change.is_cleared:  # the call has removed all earlier items
                 view.take_cleared(change.items)
             elif change.removed:
                 view.removed.update(change.removed)
             if len(change.items) > 2:
-                warm_names(view.data, change.items)
+                warm_names(view.data, change.items)  # only prefetches memory, for speed
             for name, stored in change.items.items():
                 is_patch = type(stored) is list
                 if is_patch:
@@ -271,8 +293,11 @@ class MachineExecutor(Executor):
             if change.deadlines:
                 view.deadlines.update(change.deadlines)
 
-            if change.deadlines or view.ends:
+            if change.deadlines or view.ends:  # `ends` are the deadlines in the store
                 databases.enter(change.store_name)  # sets the store's clock to the entry's time
+
+            # Nodes compare digests of some entries' changes, to detect that they have diverged.
+            # `databases.change` adds this change to the digest.
             if databases.is_digesting:
                 take = getattr(view, "take")  # noqa: B009 - a cpdef method
                 databases.change(change.store_name, "machines", take)
@@ -291,6 +316,11 @@ class MachineExecutor(Executor):
         is_awaited: bool,
         keeps_types: bool,
     ) -> object:
+        """Return the answer in a call's result, which may be an error or a `Wait`.
+
+        `error` is the original exception, if the call ran on this node. `is_awaited` says that its
+        caller is on this node. With `keeps_types`, a value stays a `PackedAnswer`.
+        """
         if result.is_wait:
             return self._wait_of(result, words)
 
@@ -309,17 +339,22 @@ class MachineExecutor(Executor):
         is_awaited: bool,
         keeps_types: bool,
     ) -> object:
+        """Like `answer`, for a call that does not wait."""
         if result.is_error:
             return unpack_error(result.packed, is_awaited) if error is None else error
         if keeps_types:
             return result.packed_answer()
         value = result.value()
+        # `as_data` keeps a connection from taking an answer like {"quit": True} for an instruction.
         return as_data(value) if type(value) is dict else value
 
     def _wait_of(self, result: LoggedResult, words: list[Any]) -> Wait:
         """Rebuild the `Wait` that blocks a caller until one of the items that it needs changes."""
         wait = result.logged_wait()
         find = self.writes.get(unpinned(words[0].lower()))
+
+        # Callers with the same `share` are woken one at a time, if `room` allows it. Without the
+        # write's code we cannot try it first, so any change wakes its caller.
         room = anything if find is None else partial(self._room, find, words)
         share = wait.line or str(words)
         return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), True, room, share)
@@ -338,7 +373,7 @@ def _check_sendable(name: str, answer: object) -> None:
         if len(answer.data) <= SENDABLE_BYTES:
             return
         answer = unpack_plain(answer.data)
-    reply = encode(answer, 3)
+    reply = encode(answer, 3)  # in RESP3; a failure gives an error reply, which begins with "-"
     if reply[0] == ord("-"):
         why = reply.decode(errors="replace").rpartition("cannot be sent: ")[2].strip()
         name = unpinned(name.lower())
@@ -349,14 +384,15 @@ def _short_delta(overlay: Overlay, change: StoreChange) -> Delta:
     """One store's changes as they go into the log. `overlay` shows the store before them."""
     if len(change.removed) >= thresholds.cleared_items_min and _removes_all(overlay, change):
         kept = {name: stored for name, stored in change.items.items() if stored is not None}
-        return make_delta(change, kept, None)
+        return make_delta(change, kept, None)  # None means "clear the store first"
     return make_delta(change, _with_patches(overlay, change.items), _moved_names(overlay, change))
 
 
 def _removes_all(overlay: Overlay, change: StoreChange) -> bool:
+    """Whether a change removes every item that the store had."""
     if overlay.count() > len(change.removed):
         return False
-    overlay.walk()
+    overlay.walk()  # the result now depends on all items, and holds only until one expires
     return all(map(change.removed.__contains__, overlay.names(False)))
 
 
@@ -381,8 +417,9 @@ def _moved_names(overlay: Overlay, change: StoreChange) -> list[str]:
         for name in change.removed:
             if change.items.get(name) is not None:
                 moved.append(name)
-    if overlay.is_timed or overlay.ends:
-        # An item that has expired may still be in the store, in its place.
+    if overlay.is_timed or overlay.ends:  # some items have deadlines
+        # An expired item may still be in the store. Setting it creates a new item, which must not
+        # inherit the old one's position.
         for name in change.items:
             if overlay.deadline_of(name) is not None and not overlay.has(name):
                 moved.append(name)

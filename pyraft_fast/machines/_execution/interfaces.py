@@ -26,7 +26,7 @@ class Versions(Protocol):
 
     name: str
     transaction: MachineTransaction
-    conflict: str
+    conflict: str  # why this program cannot use the stored state; empty if it can
 
     @property
     def active(self) -> int:

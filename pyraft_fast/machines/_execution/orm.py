@@ -16,6 +16,7 @@ def close_broken_connections() -> None:
         return
     with suppress(Exception):  # the caller must get the command's own error
         for connection in database.connections.all():
-            # A read may run in its caller's thread, and so inside that caller's transaction.
+            # A read may run in its caller's thread, inside that caller's database transaction.
+            # `autocommit` is off then, and closing the connection would abort the transaction.
             if connection.errors_occurred and connection.autocommit:
                 connection.close_if_unusable_or_obsolete()

@@ -48,6 +48,7 @@ def _shared_length(old: Stored, start: int, new: Stored, at: int) -> int:
     """The length of a common prefix of `old[start:]` and `new[at:]`, not always the longest."""
     if type(old) is bytes:
         return shared_length(old, start, new, at)
+    # Strings are compared in chunks, which grow while they match and shrink when they do not.
     length = 0
     step = ANCHOR_LENGTH
     while step:

@@ -7,6 +7,10 @@ its class is missing, the nearest base class stands in.
 
 The *line* is the error as a Redis client gets it. It must come out the same on every node, whatever
 else can be rebuilt there, because it is stored as the answer for retries.
+
+The *details* are JSON with the exception's classes, arguments and attributes. For a client, they
+follow the word CODE, and are cached in the error's `_details`. An exception that is not a
+RaftException reaches its caller as the cause of a HandlerError.
 """
 
 from __future__ import annotations
@@ -37,13 +41,16 @@ from pyraft_fast.protocol._failures import (
 class Raised(msgspec.Struct, array_like=True):
     """An exception in the log. Texts are bytes, since they may hold anything."""
 
-    line: bytes
+    line: bytes  # the result of `error.wire()`
     message: bytes
-    is_retryable: bool
+    is_retryable: bool  # the error guarantees that the command has not taken effect
     is_wrapped: bool  # a HandlerError has it as its cause
     is_shown: bool  # clients get the details
     details: bytes
-    objects: dict[str, tuple[str, str, bytes]]  # for release 0.6: module, class and value
+
+    # The attributes with the program's own types, each as module, class and encoded value.
+    # `details` has them too, but pyraft-fast 0.6 looks for them here.
+    objects: dict[str, tuple[str, str, bytes]]
 
 
 def _bytes(text: str) -> bytes:
@@ -68,7 +75,7 @@ def pack_error(error: RaftException) -> bytes:
         message = str(error)
         shown = details_of(error, pack_object)
         details = shown.removeprefix(f"{CODE} ").encode()
-        if not shown:  # it is one of ours, or too large for a client
+        if not shown:  # clients get no details of our own errors or of large ones, but nodes do
             reply = line.encode(errors="replace").decode()
             details = msgspec.json.encode(describe(reply, raised, pack_object))
     objects = _pack_objects(raised)
@@ -192,7 +199,8 @@ def _find_exception(module: str, qualname: str) -> type[BaseException] | None:
         return named
 
     # The class may be defined inside a function, or in a script that is `__main__` on only one of
-    # the two nodes. Classes with their own `wire` are left out, such as those of `_with_text`.
+    # the two nodes. The stand-ins that `_with_text` makes have the same name, and must not be taken
+    # for it. They are recognized by having their own `wire`.
     known = subclasses_of(BaseException)
     alike = [cls for cls in known if cls.__qualname__ == qualname and "wire" not in vars(cls)]
     same = [cls for cls in alike if cls.__module__ == module]

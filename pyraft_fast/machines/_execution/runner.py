@@ -76,7 +76,7 @@ class MissingDefaultCheck:
         if not self.finds(words):
             return
         arguments = zip(chain(self.forms, repeat(self.more)), words[1:], strict=False)
-        if rules.refuses_gaps(arguments):
+        if rules.refuses_gaps(arguments):  # always, except at some levels of old logs
             raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
 
 
@@ -116,7 +116,7 @@ class CommandRun:
         # The attributes through which the machine reaches its stored state. If a method replaced
         # one, later changes would stay on this node, so we check them after each call.
         self.bindings = bindings_of(machine)
-        # A read checks only the bindings of fields.
+        # A read checks only the descriptors of the single values in the class.
         self.fields = []
         for owner, space, attribute, value in self.bindings:
             if type(value) is Field:
@@ -137,6 +137,7 @@ class CommandRun:
         self.admit = admit
         self.machine_name = machine.machine_name
         self.catalog = transaction.databases.enter(MACHINES).data
+        # The catalog entry and the name that `admit` has last accepted.
         self.admitted_entry: object = None
         self.admitted_name: str | None = None
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
@@ -144,7 +145,10 @@ class CommandRun:
 
         # Refuses writes that were prepared before a migration's switch.
         self.screen: MissingDefaultCheck | None = None
-        self.is_tentative = False  # newer code runs the write again if it meets unknown fields
+
+        # Set while the leader runs a write that it will leave to a node with a newer program if it
+        # meets unknown fields. Its changes must not be committed in that case.
+        self.is_tentative = False
         # Whether the last write has met such fields.
         self.has_met_unknown = False
 
@@ -165,6 +169,7 @@ class CommandRun:
     def _reply(self, value: Any) -> Any:
         if self.form is None:
             return value
+        # The rule says whether a True in `bool | int` is sent as a boolean, rather than as 1.
         return self.form.reply(value, self.is_typed, self.transaction.rules.tells_true_in_unions)
 
     def value(self, words: Words, at: int) -> Any:
@@ -180,6 +185,7 @@ class CommandRun:
 
     def call(self, words: Words) -> Any:
         """Call the method, in a context that is the same in every thread."""
+        # A computed write runs on one node only, so it may generate a default itself.
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.rules)
 
@@ -191,6 +197,9 @@ class CommandRun:
             value = new_context().run(self._call_in_context, words)
         except BaseException:
             close_broken_connections()
+
+            # Restore any attributes that the method has replaced, but report its own error. Old
+            # logs were written without this repair, and must replay in the same way.
             if self.transaction.rules.computes_writes:
                 with suppress(CommandError):
                     self._check_bindings(self.bindings)
@@ -203,7 +212,8 @@ class CommandRun:
             self._check_bindings(self.fields)
 
         # The method may have caught the exception that was to make it wait or try again. We raise
-        # it anyway, or half a write would be stored.
+        # it anyway, or half a write would be stored. A caught wait is raised again only in a
+        # computed write, and a caught TryAgain in any command.
         waited = self.transaction.waited
         if waited is not None and (
             self.transaction.captured is not None or type(waited) is TryAgain
@@ -238,7 +248,7 @@ class CommandRun:
             if not (type(value) is str or value is None):
                 value = self._packed(value) or self.answer(value)
 
-            has_changes = transaction.settle()
+            has_changes = transaction.settle()  # encodes the fetched values, to find changes
             if transaction.captured is not None:
                 self._check_bindings(self.bindings)
             if has_changes and not (self.is_tentative and transaction.has_unknown):
@@ -298,13 +308,19 @@ class CommandRun:
         return self.dry_run(words)
 
     def read(self, words: Words) -> Any:
-        """Run the command as a read. What it does to its copies has no effect."""
+        """Run the command as a read. Changes to its decoded copies are discarded."""
         transaction = self.transaction
+
+        # It begins as a write, since `admit` may note the version among the machine's fields. That
+        # change is never committed.
         transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
             transaction.is_write = False
             source = source_of(words)
+
+            # A caller with our own classes can take a shortcut. In this process (PROGRAM), it gets
+            # the objects themselves, and elsewhere their msgpack. All others get plain data.
             if source is not None and self.form is not None and words[0] == self.own_name:
                 if source is PROGRAM:
                     return self._hand_over(self.form, [self.call(words)])
@@ -339,12 +355,12 @@ class CommandRun:
 
         The answer is the only item of `holder`, so that no variable adds to its reference count.
         """
-        if form.root.fits(holder[0]):
+        if form.root.fits(holder[0]):  # it has exactly the declared classes
             self.transaction.end()  # this releases the values that the read has fetched
             if form.is_simple:
                 return holder[0]
             if is_unshared(holder, form.classes):
-                return Unshared(holder[0])
+                return Unshared(holder[0])  # tells the node that it need not copy it
         return form.copy(holder[0])
 
 
@@ -390,6 +406,9 @@ class VersionSwitch:
             error = self._lineage.refusal(self._name)
             if error is not None:
                 raise error
+
+        # `words` includes the name, hence `<=`. A pinned call may be short because it is meant for
+        # another version, which `admit` reports with a better error.
         if len(words) <= self._arguments_min and "@" not in words[0]:
             raise arity_error(self._name)
         if self._active < self._newest_version:
@@ -399,14 +418,19 @@ class VersionSwitch:
         return self._run
 
     def _follow_catalog(self, entry: object) -> None:
+        """Look up the active version, and remember it until the catalog entry changes."""
         active = self._active = self._lineage.active
         self._run = self._runs.get(active)
         self._arguments_min = self._arguments_min_by_version.get(active, 0)
+        # An entry without a version does not decide which one is active, so it cannot be cached.
         self._active_entry = entry if self._lineage.entry.version else None
 
     def read(self, words: Words) -> Any:
         """Run a read under its time limit, and guard a remote caller's against crashes too."""
         run = self.find(words)
+
+        # A direct read runs in its caller's thread. If a command is open there already, a signal
+        # handler must have interrupted it.
         if self._transaction.is_open and self._transaction.in_direct_read():
             return self._read_in_between(run, words)
         if source_of(words) is PROGRAM:

@@ -39,7 +39,7 @@ These words recur:
 
 - A *form* is a `ValueType`, and a *hint* is an annotation.
 - A *record* is a class with named fields, such as a dataclass, or an instance of one. A *model*
-  is a record of pydantic's. A *hook* is a record's `__post_init__` or its like.
+  is a record of pydantic's. A *hook* is a method like `__post_init__` or `model_post_init`.
 - A *leaf* or *scalar* is a value without parts, such as a number or a date.
 - A *word* is one argument of a command as it travels. Redis clients send text, and Python
   callers, who are called *typed*, send data.
@@ -47,6 +47,14 @@ These words recur:
   time.
 - An *unknown* field is in the data but not in the class, because another release has written it.
 - A *table* is a dict of a machine, whose items are stored one by one.
+- A *tag* is a name in the data that says which alternative of a union they belong to.
+- A *foreign* type, such as `Path`, is one that we leave to pydantic, which writes it as JSON data.
+  A codec's flag `is_foreign` is wider: it marks any type that msgspec could not decode by itself.
+- A *limit* or *constraint* is a condition in an annotation, such as `Gt(0)`. `codec.bare` is a
+  codec without its limits.
+- `Stored(name="old")` in an annotation lets a renamed field keep its *stored name*. Its new name is
+  then its *own name*. `Stored(missing=0)` gives the value for data that lack the field.
+- A machine's `drops` list the removed fields whose data are to be deleted.
 - A *schema* describes a machine's types. The cluster keeps it in the *catalog*, to check new
   releases against it.
 - The cluster's *level* says which formats all nodes know. *Legacy* means the rules below level 7,
@@ -54,4 +62,14 @@ These words recur:
 
 Codecs are built once for each machine's class, and are shared by all threads, in nodes and in
 clients. So the state of one pass belongs in its `Purpose`, and never in a codec.
+
+The flags of a `Purpose` that recur most are:
+
+- `is_stored`: the data go into or come out of the state. `is_strict`: they go in, and must fit.
+- `is_call`: they are arguments. `is_argument`: a node is reading those. `is_text`: a Redis client
+  has sent them. `is_converted`: they are a timer's, from a migration, and may be lowered already.
+- `is_answer`: they are a result. `is_shown`: it is for a Redis client or a person. `is_local`: it
+  is for a caller in this process.
+- `is_key`: equal values must give equal data. `has_limits`: limits are checked.
+- `takes_notes`: lifting records in the purpose whether fields were missing or unknown.
 """

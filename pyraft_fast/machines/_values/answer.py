@@ -48,6 +48,7 @@ class Answer(AwaitableCall[R_co]):
         if not self._is_awaited:
             self.future.add_done_callback(_report)
         elif self.future.is_paused:  # `get` timed out, and nobody can ask again
+            # A blocked command keeps its place for the next `get`, so give that up.
             self.future.abandon()
 
     def __bool__(self) -> bool:
@@ -135,8 +136,9 @@ class AnswerInRollout(Answer[R_co]):
         cause = error.__cause__ if isinstance(error, HandlerError) else None
         kind = type(error if cause is None else cause)
 
-        # Classes that define `wire`, an error's text for clients, are ours. That includes those
-        # that were made at run time to combine others.
+        # Find the program's other classes of that name. The classes that we combine at run time
+        # have the same name and module, and must not be combined again. They are recognized by
+        # defining `wire`, the method that gives an error's text for clients.
         alike = {
             cls
             for cls in subclasses_of(Exception)
@@ -157,6 +159,7 @@ class AnswerInRollout(Answer[R_co]):
 def _joined(kind: Any, others: frozenset[type]) -> type:
     """Return a subclass of `kind` and of all `others`, which has the name of `kind`."""
     members = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    # Defining `wire` marks the class as combined, so that `_adapt` skips it.
     return type(kind.__name__, (kind, *others), members | {"wire": getattr(kind, "wire", None)})
 
 

@@ -112,7 +112,7 @@ class ArgumentIntake:
     def prepare(self, word: Any, is_typed: bool) -> Any:
         """Check a word, and return the word to log in its place. Raises CommandError."""
         form = self._form
-        if form.is_prepared(word):  # its command had to wait, and is admitted again
+        if form.is_prepared(word):  # its command has blocked, and is now submitted again
             return word
         if not self.may_vary(word, is_typed):
             if self._is_checked:
@@ -131,8 +131,9 @@ class ArgumentIntake:
                 unknown.note(form, form.data_in(word), value)
                 data = unknown.restore(None, form, decode(encode(data)), value)
 
-            # If the type takes bytes, a real argument could begin with PREPARED. Such a type gets
-            # an ordinary word, which cannot name a time zone.
+            # A prepared word is msgpack behind the prefix PREPARED. If the type takes bytes, a real
+            # argument could begin like that. Such a type gets an ordinary word, in which times keep
+            # only their offsets, and not the names of their zones.
             return form.word_with(data) if form.traits.takes_bytes else PREPARED + encode(data)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form.title, self._what, word, error) from None
@@ -144,7 +145,9 @@ class ArgumentIntake:
             return True
         if self._has_hooks and not is_typed:  # a hook may set a field to the time of day
             return True
-        # Only a prepared word names a time zone, so that no earlier release finds one in the log.
+
+        # A time in a named zone, such as Europe/Paris, must be prepared too. Earlier releases of
+        # pyraft-fast could not read it from an ordinary word in the log.
         return form.lacks_generated(word) or form.names_zone(word)
 
 

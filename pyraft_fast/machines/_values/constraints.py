@@ -51,7 +51,7 @@ def check_of(
 
     checks += [limit.check for limit in _limits(notes, regex_engine)]
     for note in notes:
-        if type(note).__name__ == "Predicate":
+        if type(note).__name__ == "Predicate":  # of annotated-types, which may not be installed
             checks.append(partial(_predicate, note.func))
     return partial(_all, checks, default) if checks else None
 
@@ -142,6 +142,8 @@ def is_converted(cls: Any, name: str, info: Any) -> bool:
 
 def _validator(hint: Any, metadata: list[Any]) -> Check:
     """pydantic's check of the outermost type alone: the parts have checks of their own."""
+    # For a container or a record, pydantic gets a type without parts, or their validators would run
+    # a second time.
     outer = get_origin(hint) or hint
     if outer in COLLECTIONS or outer in MAPPINGS:
         hint = outer

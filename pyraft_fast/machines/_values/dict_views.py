@@ -30,15 +30,15 @@ class ViewedTable(Protocol):
     """A `StoredDict` of `_state`, which imports this package."""
 
     has_str_keys: bool
-    has_read_items: bool
-    is_iterated: bool
-    is_incomplete: bool
-    resizes: int
+    has_read_items: bool  # it has used `items()`; assigning an item back may then keep its expiry
+    is_iterated: bool  # it has begun a loop, so new keys must be counted in `resizes`
+    is_incomplete: bool  # stored items may still lack a generated default
+    resizes: int  # changes whenever the table gains or loses a key
 
     # These three are `ValueType`s. That class is built on the codecs, which import this module.
     names: Any
     form: Any
-    value_codec: Any
+    value_codec: Any  # the variant of `form` that stores values at the cluster's level
 
     @property
     def transaction(self) -> RunningCommand:
@@ -46,7 +46,7 @@ class ViewedTable(Protocol):
 
     @property
     def overlay(self) -> object:
-        """The changes in flight, or None outside the write pipeline."""
+        """The uncommitted changes of earlier writes. None unless the leader is running a write."""
 
     def __contains__(self, key: object, /) -> bool: ...
     def __getitem__(self, key: Any, /) -> Any: ...
@@ -129,8 +129,9 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     """
     form, names = table.form, table.in_order(backwards)
 
-    # An immutable value needs no inspection, and an opaque one allows none. During a call through
-    # `self.other(...)`, a savepoint refers to every value that it might have to restore.
+    # An immutable (fixed) value needs no inspection. An opaque one has a foreign class, which we
+    # cannot inspect. During a call through `self.other(...)`, a savepoint refers to every value
+    # that it might have to restore, so none may be forgotten.
     keeps_all = form.is_fixed or form.traits.is_opaque or table.transaction.savepoint is not None
 
     # Whether a custom class with a hash counts as mutable depends on the cluster's level.
@@ -142,6 +143,7 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     keeps_all = keeps_all or (table.is_incomplete and table.overlay is not None)
 
     table.is_iterated = True
+    # `Loop` looks inside the record `classes`, and takes the `leaves` for immutable.
     return Loop(table, names, key_of, None if keeps_all else form.classes, form.traits.leaves)
 
 

@@ -138,7 +138,8 @@ class Comparison:
 
     def _compare_converted(self, given: Any, back: Any, owner: Owner) -> None:
         """Compare values of different classes."""
-        if not self._fields:  # attributes besides the fields are not stored
+        # Conversions count only in the first phase, since other attributes are not stored.
+        if not self._fields:
             self.conversions.add((type(given), type(back)))
 
         # These conversions are intended, and their contents are not compared.
@@ -157,7 +158,7 @@ class Comparison:
                 self._note(Change.CLASS, owner, given, back)
             self._compare_entries(given, back, owner)
         elif isinstance(given, SEQUENCES) and isinstance(back, SEQUENCES):
-            if type(given) is not list:
+            if type(given) is not list:  # a list may stand for any declared sequence
                 self._note(Change.CLASS, owner, given, back)
             self._compare_items(given, back, owner)
         elif _is_equivalent(leaves.standard(given), back):
@@ -169,7 +170,7 @@ class Comparison:
         """Compare a dict, a tuple or another class's instance with the record that it became."""
         cls = type(record)
         if self._counts_set and isinstance(given, dict) and models.is_validated(cls):
-            return  # in an argument, it is input for pydantic
+            return  # pydantic parses a dict in an argument, and is meant to change it
 
         fields = [*records.list_fields(cls)]
         if isinstance(given, SEQUENCES):
@@ -247,7 +248,8 @@ class Comparison:
     def _compare_leaves(self, given: Any, back: Any, owner: Owner) -> None:
         """Compare two objects of one class that is neither a record nor a container."""
         if isinstance(given, datetime) and given.utcoffset() is not None:
-            # In the hour that a zone repeats, times of two zones are never equal.
+            # We subtract, because `==` is always false across zones during the hour that repeats
+            # when summer time ends.
             is_equal = back.utcoffset() is not None and not given - back
         elif isinstance(given, datetime):
             is_equal = (given, given.fold) == (back, back.fold)

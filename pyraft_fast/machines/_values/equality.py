@@ -25,6 +25,7 @@ def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
     if value is back:
         return True
     if isinstance(value, Mapping) and isinstance(back, Mapping):
+        # The first test copes with NaN, and the second with another order of keys.
         return is_same([*value.items()], [*back.items()], may_parse) or value == back
     if type(value) is not type(back):
         return (may_parse and type(value) in PLAIN) or bool(value == back)

@@ -35,8 +35,9 @@ FieldPlaces: TypeAlias = list[tuple[dict[str, Any], Any]]
 class Custom(Scalar):
     """A type that msgspec does not know. Unions, keys and indexes treat it as a leaf.
 
-    This is the base of `Foreign`, `Members` and `Revised`. `place` names the annotation in
-    warnings, and with `is_optional` the type also allows None.
+    This is the base of `Foreign`, of `Members` for unusual enums, and of `Revised` for types such
+    as `Iterable`. `place` names the annotation in warnings, and with `is_optional` the type also
+    allows None.
     """
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool) -> None:
@@ -46,7 +47,9 @@ class Custom(Scalar):
         self.is_optional = is_optional
         self.is_foreign = True
 
-        # Most classes with a schema of their own are strings, and catalogs record them as such.
+        # Most classes with their own pydantic schema, like `HttpUrl`, are written as strings, and
+        # the catalog records them as `str`. pydantic's `Json` may hold any data. For it and all
+        # other types, we replace the `str` in `infos`, which describes the type for the catalog.
         self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
         if not self.is_text:
             self.infos[0] = kinds.CustomType(cls)
@@ -76,6 +79,9 @@ class Foreign(Custom):
                 self._enum_members = {repr(self.written(member)): member for member in cls}
 
         self._is_iterable = (get_origin(cls) or cls) is Iterable
+
+        # A class that defines a hash is meant to be immutable. `Json` defines one, but its values
+        # are lists and dicts.
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
         # A class with a hash can be a key, but a write may still change it in place.
@@ -107,7 +113,7 @@ class Foreign(Custom):
             self._check_as_legacy(value, data, purpose)
         elif purpose.is_stored:
             self._check(value, data, purpose)
-        elif not (purpose.is_shown or purpose.is_key):
+        elif not (purpose.is_shown or purpose.is_key):  # an argument, or an answer for Python
             with contextlib.suppress(ValidationError):  # the receiver reports invalid data
                 self._check(value, data, purpose)
 
@@ -208,6 +214,7 @@ class Foreign(Custom):
         has_other_class = self.is_text and type(value) is not type(back)
         if has_other_class and isinstance(self._data_of(value, purpose), str | bytes):
             return True
+        # The state accepts no other raw input. Arguments and answers may be any plain data.
         if purpose.is_stored:
             return False
         return type(value) is str or is_same(value, back, may_parse=True)
@@ -231,7 +238,7 @@ class Foreign(Custom):
     def _note_unknown(self, data: Any, value: Any, purpose: Purpose) -> None:
         """Tell the purpose of the fields that the data have, and this release would not write."""
         written = self._rewritten(data, value)
-        if purpose.carrier is None and written == data:
+        if purpose.carrier is None and written == data:  # the common case: nothing is unknown
             return
         for codec, fields, record in find_records(data, written, value, self._has_typed_dicts):
             unknown = codec.unknown_in(fields)

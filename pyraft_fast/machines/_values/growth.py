@@ -55,9 +55,9 @@ def _dict_for(collection: Any, hint: Any, key_title: str | None) -> str:
     If the list is inside an item with a `str` key, that is `dict[tuple[str, int], Entry]`.
     """
     arguments = get_args(hint)
-    if type(None) in arguments:
+    if type(None) in arguments:  # look inside `list[Entry] | None`
         arguments = get_args(arguments[0])
-    titles = [*map(title_of, arguments), "Any", "Any"]
+    titles = [*map(title_of, arguments), "Any", "Any"]  # a bare `list` or `dict` has no arguments
 
     if isinstance(collection, dict):
         key, item = titles[:2]

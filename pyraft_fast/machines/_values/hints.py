@@ -59,6 +59,7 @@ def resolve(hint: Any, scope: Scope = ()) -> Resolved:
         return _expanded(origin, get_args(hint), (origin, *scope))
     elif (inner := unwrapped(hint)) is not hint:
         return resolve(inner, scope)
+    # In a user's test, freezegun may have replaced `datetime` and `date`. We need the real classes.
     return Resolved(real_class(hint), scope)
 
 
@@ -103,7 +104,7 @@ def _expanded(alias: Any, args: tuple[Any, ...], scope: Scope) -> Resolved:
     if variables and all(isinstance(variable, TypeVar) for variable in variables):
         given = dict(zip(variables, args, strict=False))
         for variable in variables[len(args) :]:
-            if getattr(variable, "has_default", bool)():
+            if getattr(variable, "has_default", bool)():  # `bool()` is False, for older Pythons
                 given[variable] = _substitute(variable.__default__, given)
         value = _substitute(value, given)
     else:  # only Python knows how to spread the arguments over a `*Ts`
@@ -117,7 +118,10 @@ def _evaluated(text: str | ForwardRef, scope: Scope) -> Any:
     names: ChainMap[str, Any] = ChainMap()
     for owner in scope:
         own = [*getattr(owner, "__type_params__", ())]
-        if not isinstance(owner, types.FunctionType):  # a local class is not in its module
+
+        # A class or alias may refer to itself, and is not in its module if it was defined locally.
+        # A function is no type, so a method called `date` must not hide that class.
+        if not isinstance(owner, types.FunctionType):
             own.append(owner)
         names.maps.append({getattr(thing, "__name__", ""): thing for thing in own})
         names.maps.append(getattr(sys.modules.get(owner.__module__), "__dict__", {}))
@@ -141,9 +145,10 @@ def scope_of(cls: type, attribute: str) -> Scope:
 
 
 def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
-    """Whether two annotations differ at most in which of their names are resolved already.
+    """Whether two annotations stand for the same type, and are stored in the same way.
 
     `tree` asks this to notice that an alias contains itself, as in `Json = int | list["Json"]`.
+    Quotes make no difference, except directly around an alternative of a union.
     """
     if one.hint == other.hint:
         return True
@@ -154,8 +159,11 @@ def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
         return False
     if origin is not other_origin and not (origin in UNIONS and other_origin in UNIONS):
         return False
+
+    # Release 0.8 could not see through the quotes in `int | "Order"`, and so stored each value with
+    # a tag, unlike for `int | Order`. We must keep both formats.
     if origin in UNIONS and [*map(_is_quoted, args)] != [*map(_is_quoted, other_args)]:
-        return False  # only a union with a quoted alternative is stored with tags
+        return False  # the stored bytes may differ
     if origin is Annotated:
         if repr(args[1:]) != repr(other_args[1:]):  # a `Field` equals only itself
             return False
@@ -177,6 +185,9 @@ def bind(hint: Any, owner: Any, name: str) -> Any:
     With `class Prices(Store[Decimal])`, the `dict[str, T]` of Store becomes `dict[str, Decimal]`.
     """
     bindings = dict(_bindings_of(owner))
+
+    # The first class with that name may only assign a default, while a base has the annotation and
+    # its variables. So we go through all of them.
     for cls in (get_origin(owner) or owner).__mro__:
         if name in vars(cls).keys() | getattr(cls, "__annotations__", {}).keys():
             hint = _substitute(hint, bindings.get(cls, {}))

@@ -64,7 +64,7 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         return lambda fields: tuple.__new__(cls, fields.values())
     if issubclass(cls, msgspec.Struct):
         return lambda fields: cls(**fields)
-    if hook and not takes_init_vars(cls):
+    if hook and not takes_init_vars(cls):  # `InitVar`s are not stored, so such a hook cannot run
         return partial(_rebuild_derived, cls, hook)
     return partial(new_object_with if has_fields_in_dict(cls) else new_object, cls)
 
@@ -101,6 +101,7 @@ def _rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, A
 def derive_private(model: Any) -> None:
     """Let a pydantic model's hook set its private attributes, and nothing else."""
     fields = {**vars(model)}
+    # These are the model's extra fields and its `model_fields_set`.
     others = {name: getattr(model, name) for name in models.OTHER_CONTENTS}
     backup, other_backup = FieldBackup(fields), FieldBackup(others)
     try:
@@ -137,7 +138,8 @@ def _is_equal_copy(assigned: Any, loaded: Any) -> bool:
     """
     if assigned is loaded or type(loaded) in IMMUTABLE or type(assigned) is not type(loaded):
         return False
-    return is_same(loaded, assigned) and repr(loaded) == repr(assigned)  # 1.50 equals 1.5
+    # `repr` tells Decimal("1.50") from Decimal("1.5"), which `==` does not.
+    return is_same(loaded, assigned) and repr(loaded) == repr(assigned)
 
 
 def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:

@@ -67,11 +67,15 @@ def standard(value: Any) -> Any:
 
 def _standard_copy(value: Any) -> Any:
     if type(value).__module__ == "numpy" and getattr(value, "shape", None) == ():
+        # These kinds are booleans, signed and unsigned integers, floats, bytes and strings.
         return value.item() if value.dtype.kind in "biufSU" else value
     for base, copy in STANDARD_COPIES.items():
         if isinstance(value, base):
             plain = copy(value)
-            is_equal = value == plain or plain != plain  # a copy may lose nanoseconds
+
+            # The copy must be equal, or NaN. That of a pandas `Timestamp` may have lost
+            # nanoseconds.
+            is_equal = value == plain or plain != plain
             return plain if is_equal and not _adds_data(value, base) else value
     return value
 
@@ -90,6 +94,8 @@ def has_named_zone(value: datetime) -> bool:
     if zone is None:
         return False
     try:
+        # Only a fixed offset is known without a date. A `MissingZone` stands in for a named zone
+        # that this host's time zone database lacks.
         return isinstance(zone, MissingZone) or zone.utcoffset(None) is None
     except Exception:  # a program's own class may count on getting a date
         return True
@@ -103,6 +109,7 @@ def lower_datetime(value: datetime, purpose: Purpose) -> Any:
     """
     zone = value.tzinfo
     if purpose.has_zones and isinstance(zone, (ZoneInfo, MissingZone)) and zone.key:
+        # Release 0.6 expects the local time and the zone's name, without an offset.
         clock = value.replace(tzinfo=None) if purpose.is_legacy else value
         return zoned_text(clock, zone.key)
 
@@ -115,6 +122,7 @@ def lower_datetime(value: datetime, purpose: Purpose) -> Any:
 def lift_zoned(text: str, purpose: Purpose) -> datetime:
     """Read a time in a named zone. Raises msgspec.ValidationError."""
     try:
+        # A Redis client must name a zone that we know. Other data must load even if we lack it.
         return read_zoned(text, needs_zone=purpose.is_text)
     except (ValueError, LookupError, OSError, OverflowError):
         raise msgspec.ValidationError(
@@ -123,7 +131,10 @@ def lift_zoned(text: str, purpose: Purpose) -> datetime:
 
 
 def lift_folded(value: Any) -> Any:
-    """Give a decoded time without a zone its `fold` back."""
+    """Set `fold=1` on a naive datetime whose text was marked as folded.
+
+    Such a time is the second of the two that look alike when summer time ends.
+    """
     return value.replace(fold=1) if type(value) is Real.datetime and value.tzinfo is None else value
 
 
@@ -172,7 +183,7 @@ def members_of(value: Enum) -> list[Any]:
 def without_zeros(value: Decimal) -> Decimal:
     """Strip trailing zeros, so that equal decimals look alike. `normalize` would also round."""
     sign, digits, exponent = value.as_tuple()
-    if not isinstance(exponent, int):
+    if not isinstance(exponent, int):  # infinity or NaN
         return value
     kept = tuple(bytes(digits).rstrip(b"\0"))
     return Decimal((sign, kept, exponent + len(digits) - len(kept))) if kept else Decimal(0)

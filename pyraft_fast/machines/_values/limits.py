@@ -79,6 +79,7 @@ class Limit:
         runs.
         """
         standard = next((cls for cls in LIMITED_CLASSES if issubclass(kind, cls)), None)
+        # `tz` is msgspec's limit, which pydantic's `Field` lacks.
         if self._regex_engine is not None and standard is not None and self.name != "tz":
             import pydantic
             import pydantic_core

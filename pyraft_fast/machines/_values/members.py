@@ -28,12 +28,12 @@ class Members(Custom):
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
         super().__init__(cls, place, is_optional)
-        self._former = foreign_or_none(cls, place)
+        self._former = foreign_or_none(cls, place)  # pydantic's codec, if it has one
         self.values: list[Any] = []  # their data, as a schema lists them
         self.names: dict[str, Any] = {}  # the same, for the members of enums
         self._by_json: dict[str, Any] = {}
         self._data: dict[tuple[type, Any], Any] = {}  # with the class, since True equals 1
-        for member in get_args(cls) or cls:
+        for member in get_args(cls) or cls:  # the values of a `Literal`, or an enum's members
             self._add(member)
         if not self.values:
             raise TypeError(f"{title_of(cls)} has no members")
@@ -60,7 +60,7 @@ class Members(Custom):
             data = self._data[type(value), value]
         except (KeyError, TypeError):
             return self._lower_other(value, purpose)
-        return plain(data)
+        return plain(data)  # a copy, since the caller may change it
 
     def _lower_other(self, value: Any, purpose: Purpose) -> Any:
         """Lower a member's bare value, or the member of another version of the enum."""

@@ -12,6 +12,7 @@ PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "obj
 
 def title_of(kind: Any) -> str:
     """Return a type's name as a program writes it: `list[Order]` for `list[shop.Order]`."""
+    # Remove the wrapper in "<class 'int'>", and prefixes such as "shop." and "make.<locals>.".
     return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(kind)).replace("NoneType", "None")
 
 

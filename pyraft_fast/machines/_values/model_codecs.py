@@ -51,6 +51,7 @@ class PydanticCodec(RecordCodec):
         return super().lower_other(value, purpose)
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
+        # Limits are checked only when an argument first arrives. Later it is not validated again.
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
 
@@ -117,7 +118,10 @@ class Model(PydanticCodec):
                 items[at] = msgspec.UNSET
 
     def takes_stored_names(self, purpose: Purpose) -> bool:
-        """Never in a call: pydantic reads a dict in place of a model, and needs the own names."""
+        """Whether a dict in place of this model is sent with the stored names of its fields.
+
+        In a call it is not, since pydantic will parse it, and knows only the names in the class.
+        """
         return not purpose.is_call and super().takes_stored_names(purpose)
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
@@ -129,7 +133,7 @@ class Model(PydanticCodec):
             )
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        if not (isinstance(data, dict) and GIVEN in data):
+        if not (isinstance(data, dict) and GIVEN in data):  # raw input
             return self._validated(data)
         model = self.lift_extras(
             self.make(purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)), data
@@ -167,6 +171,7 @@ class ModelChoice(Choice):
 
     @cached_property
     def _validator(self) -> Any:
+        # `maps` are the alternatives whose data are dicts. Here, those are the models.
         return models.adapter(reduce(operator.or_, [codec.cls for codec in self.maps]))
 
     def lower_unlisted(self, value: Any, purpose: Purpose) -> Any:

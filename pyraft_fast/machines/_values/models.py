@@ -61,8 +61,8 @@ def is_record(cls: Any) -> bool:
         dataclasses.is_dataclass(cls)
         or issubclass(cls, msgspec.Struct)
         or hasattr(cls, "__attrs_attrs__")
-        or (issubclass(cls, tuple) and hasattr(cls, "_fields"))
-        or (issubclass(cls, dict) and hasattr(cls, "__required_keys__"))
+        or (issubclass(cls, tuple) and hasattr(cls, "_fields"))  # a named tuple
+        or (issubclass(cls, dict) and hasattr(cls, "__required_keys__"))  # a TypedDict
         or is_model(cls)
     )
 
@@ -80,7 +80,7 @@ def is_pydantic(thing: Any) -> bool:
 
 
 def standard_type(cls: Any) -> Any:
-    """The type of the values of `AwareDatetime` and its like, or None."""
+    """The standard type of the values of a class such as `AwareDatetime`, or None."""
     return STANDARD_TYPES.get(cls.__name__) if is_custom(cls) and is_pydantic(cls) else None
 
 
@@ -125,6 +125,7 @@ def aliases_of(cls: Any) -> dict[str, str]:
         return {}
     aliases = {}
     for name, info in fields_of(cls).items():
+        # An alias may be an `AliasChoices`, of which we take the first plain name.
         choices = getattr(info.validation_alias, "choices", [info.validation_alias])
         for alias in choices:
             if isinstance(alias, str):
@@ -242,6 +243,8 @@ def check(value: Any, fields: dict[str, Any]) -> None:
 
 def is_default(info: Any, value: Any) -> bool:
     """Whether a field or private attribute certainly has its default."""
+    # Other factories may give another value each time. `is True` guards against an `==` that
+    # returns no bool, as that of a numpy array.
     if info.default_factory in (list, dict, set):
         return (value == info.default_factory()) is True
     return (value == info.default) is True

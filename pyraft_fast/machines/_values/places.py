@@ -38,8 +38,8 @@ from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.revised import Revised
 
-# Stored catalogs depend on these two. Release 0.8 has no homes, so its limit is beyond any type
-# whose paths it could list.
+# These decide the paths in stored catalogs, so they must not change. Release 0.8 has no homes. The
+# second limit is so high that no type which that release could handle gets any here.
 PATHS_MAX: Final = 10_000
 FORMER_PATHS_MAX: Final = 2_000_000
 
@@ -75,7 +75,7 @@ def steps_of(codec: Codec) -> list[Step]:
                 )
                 for at, (field, inner) in enumerate(codec.fields)
             ]
-        case Revised():
+        case Revised():  # a type such as `Iterable[Order]`, which has the paths of `list[Order]`
             return [Step("", "", codec.own)]
     return []
 
@@ -209,5 +209,6 @@ def field_paths(root: Codec) -> Counter[str]:
         if isinstance(codec, RecordCodec):
             found.update(f"{path}.{field.stored_name}" for field, _ in codec.fields)
         elif isinstance(codec, Foreign):
+            # One entry names all fields of a class, so that any change to them shows as a new path.
             found.update(f"{path}{sorted(names_by_alias(cls))}" for cls in codec.classes)
     return found

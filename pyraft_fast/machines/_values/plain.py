@@ -116,7 +116,7 @@ def rank(data: Any) -> tuple[str, Any]:
         return rank(data.value)
     if isinstance(data, list | tuple | dict):
         return "parts", [*map(rank, data.items() if isinstance(data, dict) else data)]
-    if isinstance(data, int | float | Decimal) and data == data:
+    if isinstance(data, int | float | Decimal) and data == data:  # NaN has no order
         return "number", data
     return type(data).__name__, data if isinstance(data, bytes) else str(data)
 

@@ -22,7 +22,8 @@ class Purpose:
         self.is_strict = "strict" in rules  # types must fit
         self.has_limits = "limits" in rules  # constraints must hold
         self.has_zones = "zones" in rules  # times keep the names of their zones
-        self.has_folds = self.has_zones and "no folds" not in rules  # and their `fold`
+        # Times also keep their `fold`, which marks the hour that repeats when summer time ends.
+        self.has_folds = self.has_zones and "no folds" not in rules
         self.is_key = "key" in rules  # equal values get the same spelling
         self.is_call = "call" in rules  # the data are words of a command
         self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
@@ -37,13 +38,15 @@ class Purpose:
         # Losses are logged, unless the pass only tries out an alternative of a union.
         self.warns = (self.is_strict or self.is_call) and "trial" not in rules
 
-        self.carrier: Any = None  # the `UnknownFields` that are told of each record
+        # An `UnknownFields`, or None. The codecs report each record to it, so that it can remember
+        # unknown fields when they are lifted, and put them back when they are lowered.
+        self.carrier: Any = None
         self.takes_notes = "notes" in rules
         self.lacks_default = False  # a field was missing, and got its default
         self.lacks_generated = False  # that default came from the program's code
         self.has_unknown = False  # the data have more fields than their class
         self.has_fallback = False  # an enum's `_missing_` has supplied a member
-        self._substitutes: dict[Purpose, Purpose] = {}
+        self._substitutes: dict[Purpose, Purpose] = {}  # the noting copies that `lift_as` reuses
 
     def noting(self, carrier: Any = None) -> Purpose:
         """Return a copy that takes notes. Only one thread may use it at a time."""
@@ -101,7 +104,10 @@ INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
 # clients. Indexes use the bare ANSWER, to order pydantic's types by their text.
 ANSWER: Final = Purpose("answer")
 RETURN: Final = Purpose("answer", "zones", "returned")
-RECEIVE: Final = Purpose("answer", "zones", "stored")  # an answer in its stored form
+# reads an answer that was encoded like the state
+RECEIVE: Final = Purpose("answer", "zones", "stored")
 HAND_OVER: Final = Purpose("answer", "zones", "returned", "local")
 SHOW: Final = Purpose("answer", "shown")
-INSPECT: Final = Purpose(*SHOW.rules)  # for an operator, who sees no secret even outside a model
+# For an operator. It has the flags of SHOW, but codecs recognize it by identity, and mask secrets
+# such as a `SecretStr` even outside a model.
+INSPECT: Final = Purpose(*SHOW.rules)

@@ -54,6 +54,7 @@ class Deque(ItemsCodec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items = ItemsCodec.lower(self, value, purpose)
         maxlen = getattr(value, "maxlen", None)
+        # Only answers for Python callers have `has_zones`, so this singles out the other answers.
         is_bare = maxlen is None or (purpose.is_answer and not purpose.has_zones)
         return items if is_bare else [{MAXLEN: maxlen}, *items]
 
@@ -64,7 +65,10 @@ class Deque(ItemsCodec):
 
 
 class CheckedDeque(Deque):
-    """A deque that refuses a first element that would be mistaken for the `maxlen`."""
+    """A deque that refuses a first element that would be mistaken for the `maxlen`.
+
+    Release 0.8 has no such check, so its codecs use the base class.
+    """
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items = super().lower(value, purpose)
@@ -179,7 +183,10 @@ class Backlink(Codec):
 
 
 def respelled(tag: str) -> str:
-    """Swap the tags "Union" and "UnionType", keeping any "+" that makes a tag unique."""
+    """Swap the tags "Union" and "UnionType".
+
+    Alternatives with the same name are told apart by trailing "+" signs, which are kept.
+    """
     name = tag.rstrip("+")
     return {UNION: FORMER_UNION, FORMER_UNION: UNION}.get(name, name) + tag[len(name) :]
 

@@ -4,8 +4,8 @@ Some losses raise no error. A tuple in an `Any` field comes back as a list, and 
 not a field is gone. The programmer should learn of that before it causes a bug.
 
 The check only warns, and never changes what is stored. So a node in production can save time by
-checking a sample, while the test cluster and `pyraft-fast dev` check every value. Messages never
-show a value, which may be a secret.
+checking a sample, while the test cluster and `pyraft-fast dev` check every value. Messages name
+types, attributes and lost dict keys, but show no other data, since those may be secret.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ from pyraft_fast.machines._values.differences import ABSENT, Change, Comparison,
 # prime, so that a regular pattern of calls does not always skip the same kind of value.
 FIRST_VALUES: Final = 64
 SAMPLE_STRIDE: Final = 509
-EARLIER_VALUES_MAX: Final = 1000  # comparisons for telling stale attributes from changed ones
+# `_changed_by_program` compares attributes with at most this many earlier values in one check.
+EARLIER_VALUES_MAX: Final = 1000
 PLAIN: Final = (list, dict, str, int)
 
 
@@ -39,7 +40,8 @@ class Destination(Enum):
 class ReadBack:
     """Checks the values of the type that is declared at `place`.
 
-    If that type `has_iterables`, an argument or answer may arrive as a list without a warning.
+    `has_iterables` says that the type contains an `Iterable[...]` or `Generator[...]` annotation.
+    Any collection in an argument or answer may then arrive as a list without a warning.
     """
 
     checks_all = is_under_dev()  # for the whole process
@@ -62,7 +64,10 @@ class ReadBack:
         encoded: Any,
         before: Any = None,
     ) -> None:
-        """Compare a value with `read(encoded)`. `before` is the stored form that it came from."""
+        """Compare a value with `read(encoded)`, and warn about the differences.
+
+        If a write has loaded the value from the state, `before` has the bytes that it loaded.
+        """
         try:
             back = read(encoded)
         except Exception as error:
@@ -75,6 +80,8 @@ class ReadBack:
             return
 
         with suppress(Exception):  # a program's `__eq__` may raise
+            # A model in an argument must also keep its `model_fields_set`, since the method may ask
+            # which fields its caller has set. The state and answers do not preserve that.
             comparison = Comparison(value, back, counts_set=destination is Destination.ARGUMENT)
             derived = []
             for difference in comparison.differences:
@@ -97,7 +104,8 @@ class ReadBack:
         if change is not Change.CLASS or destination is Destination.STATE:
             return False
 
-        # A caller may pass a UUID, for example, as the text that a Redis client would send.
+        # A caller may pass a UUID, for example, as the text that a Redis client would send. A float
+        # is not excused, since an int differs from its float only if it was rounded.
         if type(given) in (str, int) and type(back) is not float:
             return True
 
@@ -123,6 +131,9 @@ def _is_derived(difference: Difference) -> bool:
     if change is not Change.ATTRIBUTE or owner is None or back is ABSENT:
         return False
     cls, name = owner
+
+    # If a model's private attribute comes back with its declared default, the hook has not set it.
+    # The program's value is then simply lost.
     return records.has_hook(cls) and not (
         models.is_model(cls) and models.is_initial(cls, name, back)
     )

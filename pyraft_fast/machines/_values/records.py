@@ -56,13 +56,15 @@ class RecordField(NamedTuple):
     name: str
     stored_name: str
     is_required: bool
-    default: Callable[[dict[str, Any]], Any] | None = None  # takes the fields before this one
+    # Makes the default, given the values of the earlier fields, on which a factory may depend.
+    default: Callable[[dict[str, Any]], Any] | None = None
     has_default: bool = False  # a value stands in for the field if the data lack it
     is_generated: bool = False  # that value comes from the program's code, and may differ each time
     own_name: str = ""  # the name for Redis clients, if `Stored(name=...)` has set `stored_name`
     missing: Any = msgspec.UNSET  # from `Stored(missing=...)`: the value for data that lack it
     is_compared: bool = True  # it counts for `==`
-    was_required: bool = False  # release 0.6 cannot read a record that lacks it
+    # A TypedDict's key that release 0.6 requires, since it overlooks a quoted `NotRequired`.
+    was_required: bool = False
     factory: Any = None  # as the class declares it
 
     def stored_as(self, stored: Stored | None) -> RecordField:
@@ -111,6 +113,8 @@ def list_fields(cls: Any) -> Iterator[RecordField]:
             yield _attrs_slot(cls, declared)
     elif models.is_model(cls):
         for name, declared in models.fields_of(cls).items():
+            # pydantic makes the real default below. This one only says whether there is any: its
+            # marker MISSING means that the field stays absent.
             default = msgspec.UNSET if declared.default is models.missing() else None
             field = _field(name, declared.is_required(), default, declared.default_factory)
             yield field._replace(default=partial(models.default_of, declared))
@@ -176,6 +180,7 @@ def _says_not_required(hint: Any) -> bool:
 def _attrs_slot(cls: Any, declared: Any) -> RecordField:
     default = declared.default
     factory: Any = getattr(default, "factory", None)
+    # attrs marks the lack of a default with NOTHING. Comparing the text spares us its import.
     field = _field(declared.name, repr(default) == "NOTHING", default, factory)
     if getattr(default, "takes_self", False):
         field = field._replace(default=lambda fields: factory(new_object(cls, fields)))
@@ -233,13 +238,15 @@ def stated_names(cls: Any) -> dict[str, str]:
 def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
     """Return the checks to run on each instance before it is stored. Most classes need none.
 
-    This also warns about mistakes in the class itself. `rebuild` comes from `hooks.rebuilder`.
+    This also warns about mistakes in the class itself. `rebuild` makes an instance from a dict of
+    its fields, as loading does.
     """
     if issubclass(cls, dict):
         return ()
     names = [field.name for field in list_fields(cls)]
     checks: list[Callable[[Any], None]] = []
 
+    # A field may be a property or another descriptor. Those of `__slots__` change no value.
     declared = [inspect.getattr_static(cls, name, None) for name in names]
     has_setters = dataclasses.is_dataclass(cls) and any(
         hasattr(one, "__set__") and not inspect.ismemberdescriptor(one) for one in declared
@@ -359,6 +366,7 @@ def has_fields_in_dict(cls: Any) -> bool:
     Codecs then read and fill that dict directly, which is faster. Any code that could take part in
     creating an instance, or in accessing its fields, rules that out.
     """
+    # `__dictoffset__` is 0 if the instances have no `__dict__`.
     if not dataclasses.is_dataclass(cls) or not isinstance(cls, type) or not cls.__dictoffset__:
         return False
     if inspect.isabstract(cls):

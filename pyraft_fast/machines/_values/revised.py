@@ -47,6 +47,7 @@ AliasedField: TypeAlias = tuple[str, RecordField, Codec]  # it starts with pydan
 def is_marked(data: Any) -> bool:
     """Whether data have our own format."""
     is_pair = isinstance(data, list | tuple) and len(data) == 2
+    # Our data are never a string. So a former list of strings that begins with EXACT is no mark.
     return is_pair and data[0] == EXACT and not isinstance(data[1], str)
 
 
@@ -62,6 +63,7 @@ class Revised(Custom):
         is_optional: bool = False,
     ) -> None:
         super().__init__(cls, place, is_optional)
+        # `_own` checks the type's limits, and `own` is the same codec without them.
         self._own, self.own, self.former = own, own.bare, former
         self._origin = get_origin(cls) or cls
         self.is_iterable = self._origin in ITERABLES
@@ -118,6 +120,7 @@ class Revised(Custom):
         def own_data(some: Any) -> Any:
             return plain(self._own.lower(some, purpose))
 
+        # These are the purposes with which the peer will lift the data.
         reading = INNER_ARGUMENT if purpose.is_call else RETURN
         candidates: dict[str, Any] = {}  # by the repr of their round trip, since 1 == True
         try:
@@ -140,8 +143,9 @@ class Revised(Custom):
         self, former: Foreign, value: Any, own: Any, purpose: Purpose
     ) -> Iterator[Any]:
         """Yield the candidates for a value's data in the former format."""
-        if not self._has_stored:
+        if not self._has_stored:  # pydantic would ignore the stored names
             with suppress(TypeError):
+                # An argument leaves out a model's unset fields, so that they arrive as unset.
                 yield former.written(value, only_set=purpose.is_call)
         if not self.records:  # pydantic reads bytes and infinity, though it cannot write them
             yield own
@@ -168,7 +172,8 @@ class Revised(Custom):
 
     def _lift_former(self, former: Foreign, data: Any, purpose: Purpose) -> Any:
         if self.records and purpose.takes_notes:
-            # Values that lack a default are stored again, which moves this one to our own format.
+            # Pretend that a default is missing. The leader rewrites such values in the background,
+            # which moves this one to our own format.
             purpose.lacks_default = True
         return models.run_validator(drained, former.lift(self.for_pydantic(data), purpose))
 
@@ -181,7 +186,7 @@ class Revised(Custom):
 
 
 class Object(Revised):
-    """`object`. It holds plain data, which both forms read as they are, so it needs no mark."""
+    """`object`. It holds plain data, which are the same in both formats, so it needs no mark."""
 
     def _lower_exactly(self, value: Any, purpose: Purpose) -> Any:
         data = self._own.lower(value, purpose)

@@ -41,6 +41,10 @@ class Traits:
         self.records = [part for part in self.parts if isinstance(part, RecordCodec)]
         self._fields = [field for record in self.records for field, _ in record.fields]
         self._scalars = [part for part in self.parts if isinstance(part, Scalar)]
+
+        # `Foreign` codecs leave a type to pydantic. `Revised` ones, as for `Iterable`, read both
+        # pydantic's format of release 0.8 and our own. `Custom` is the base of both, and of
+        # `Members`, the codec of enums whose values msgspec refuses.
         self._custom = [part for part in self.parts if isinstance(part, Custom)]
         self._foreign = [part for part in self.parts if isinstance(part, Foreign)]
         self._revised = [part for part in self.parts if isinstance(part, Revised)]
@@ -69,6 +73,7 @@ class Traits:
         self.classes = tuple(record.cls for record in self.records)
         self.all_classes = {*self.classes, *foreign_classes}
         self.has_records = bool(self.all_classes)
+        # An open model has `extra="allow"`.
         self.has_open_models = any(record.takes_any_field for record in self.records)
 
         fields = self._fields
@@ -88,7 +93,8 @@ class Traits:
         """Find out whether a write can change a fetched value in place, and how we could tell."""
         self.is_mutable = any(part.is_mutable for part in self.parts)
 
-        # A program can change its frozen records with `object.__setattr__`. Ours are left alone.
+        # A program can change even frozen records with `object.__setattr__`, so a write must look
+        # for changes in them. Tuples cannot be changed, and we never do that to our own records.
         self.allows_setattr = any(
             not issubclass(cls, tuple) and not cls.__module__.startswith("pyraft_fast.")
             for cls in self.classes
@@ -108,6 +114,8 @@ class Traits:
 
     def _describe_keys(self) -> None:
         """Find the ways in which equal keys could get different texts, or different keys one."""
+        # Records that differ only in a field with `compare=False` are equal, but their texts
+        # differ.
         compares_all_fields = all(field.is_compared for field in self._fields)
         self.has_spellings = bool(self.kinds & SPELLED) or not compares_all_fields
         self.has_changing_text = any(map(_has_changing_text, self._foreign))
@@ -125,10 +133,12 @@ class Traits:
         self.is_recursive = (
             kinds.AnyType in self.kinds
             or any(record.is_recursive for record in self.records)
-            or any(isinstance(part, Backlink) for part in self.parts)
+            or any(isinstance(part, Backlink) for part in self.parts)  # an alias inside itself
         )
 
-        # Release 0.9 treats such a type differently; see `_legacy.machines.level9_codecs`.
+        # Release 0.9 misses changes to hashable objects, sorts such sets differently, and may
+        # choose another alternative of such a union. Below level 10 we must do the same, with the
+        # codecs in `_legacy.machines.level9_codecs`.
         self.differs_at_level_9 = (
             self.has_changing_hashables
             or self.has_unsortable_sets
@@ -160,7 +170,8 @@ class Traits:
         )
         has_bool_leaves = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
         self.may_show_bools = has_bool_leaves or self.hides_bools or has_own_output
-        self.packs_answers = bool(records) and not self.hides_bools  # see `ValueType.pack_reply`
+        # Answers may be written straight to msgpack, which always turns True into 1.
+        self.packs_answers = bool(records) and not self.hides_bools
 
         # The stored data can be shown to an operator as they are, without a pass of the codec.
         self.is_shown_as_stored = not (

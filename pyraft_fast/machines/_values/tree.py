@@ -18,8 +18,9 @@ Storing, the stored schema and the checks between releases all follow this graph
 
 The choice of a codec decides the stored bytes, and old data must stay readable. That explains the
 cases that name a release. Release 0.8 left more types to pydantic, such as `Iterable`, so these get
-a `Revised` codec, which reads both forms. Until a cluster reaches level 9, it must also write as
-that release does. `_legacy.machines.former_codecs` builds a second graph for that.
+a `Revised` codec, which reads pydantic's format and ours. Until a cluster reaches level 9, it must
+also write as that release does. `_legacy.machines.former_codecs` builds a second graph for that, if
+we set `is_revised`. So we set it wherever 0.8 chooses another codec, or checks less.
 """
 
 from __future__ import annotations
@@ -229,6 +230,7 @@ class TreeBuilder:
         be mistaken for a point.
         """
         codec = self.build(hint)
+        # A tagged key is always a pair, so it cannot be mistaken. Legacy rules have no such check.
         if not isinstance(codec.bare, Choice) or isinstance(codec.bare, Tagged):
             return codec
         self.is_revised = True
@@ -364,6 +366,7 @@ class TreeBuilder:
 
         if any(map(models.is_validated, self._owners)) and constraints.converts(limits):
             check = _unchecked  # a validator's result need not keep the limits of its input
+        # The legacy check judges all limits with Python's operators, and never asks pydantic.
         return self._checked(codec, check, check_with(None))
 
     def _regex_engine(self, limits: Iterable[Any]) -> str | None:
@@ -461,6 +464,7 @@ class TreeBuilder:
     def _pydantic_field(self, cls: Any, name: str, info: Any) -> tuple[Codec, stored.Stored | None]:
         """Like `_plain_field`, for a `FieldInfo`, in which pydantic has split the `Annotated`."""
         metadata, storage = stored.split_metadata(info.metadata)
+        # A validator's result need not meet the limits of its input, so such a field gets none.
         limits = () if constraints.is_converted(cls, name, info) else metadata
         return self._annotated(info.annotation, metadata, limits, info.default), storage
 
@@ -513,6 +517,9 @@ class TreeBuilder:
         """Raise TypeError if a union needs tags, whatever its alternatives look like."""
         if any(isinstance(member.bare, Backlink) for member in members):
             raise TypeError("an alternative is not built yet")
+
+        # Release 0.8 could not see through a quoted alternative, as in `int | "Order"`, and so used
+        # tags. It needed none for `"Order" | None`, or for a union with `Any`.
         others = [without_metadata(hint) for hint in hints if hint is not type(None)]
         if (
             len(others) > 1
@@ -529,7 +536,7 @@ class TreeBuilder:
                 continue
             bare = without_metadata(hint)
             name = names.get(member.bare) or getattr(get_origin(bare) or bare, "__name__", "type")
-            while name in alternatives:  # as in `list[UUID] | list[str]`; see `schema.labels`
+            while name in alternatives:  # `list[UUID] | list[str]` gets "list" and "list+"
                 name += "+"
             alternatives[name] = member.bare
 
@@ -541,7 +548,11 @@ class TreeBuilder:
         )
 
     def stored_tags(self, names: list[str]) -> list[str]:
-        """The tags of a union's alternatives, given the names that this Python has for them."""
+        """The tags of a union's alternatives, given the names that this Python has for them.
+
+        An inner union is called "UnionType" before Python 3.14, and "Union" from then on. All nodes
+        must store the same tag, so we use "Union", unless another alternative has that name.
+        """
         self.is_revised = True
         return names if UNION in names else [*map(respelled, names)]
 
@@ -584,6 +595,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     foreign = [member for member in flat if isinstance(member, Custom)]
     if foreign:
         scalar_count = sum(hint is not type(None) for hint in hints)
+        # A foreign type that is written as a string can still be told from arrays and maps.
         if scalar_count > 1 or (members and not foreign[0].is_text):
             raise TypeError("pydantic's data cannot be told from the other alternatives")
         members.append(foreign[0].or_none() if len(hints) > 1 else foreign[0])

@@ -7,9 +7,8 @@ stay, like a column under an ORM. So a record that a write stores gets the unkno
 2. otherwise, for a whole item, the item that had its key;
 3. otherwise, the fetched record that it equals, unless it equals several that disagree on them.
 
-Only the first is certain. So a write that has met such fields, and stores a new record of that
-class, is logged. Positions count for nothing: if Ann leaves a list, Bob must not get her
-`is_admin`.
+Only the first is certain. So we warn if a write has met such fields, and stores a new record of
+that class. Positions count for nothing: if Ann leaves a list, Bob must not get her `is_admin`.
 
 The codecs call `lifted` and `lowered` for each record of an item. Nothing is put into the program's
 objects, or `Order(**vars(order))` would fail.
@@ -66,8 +65,8 @@ class Item(NamedTuple):
 class UnknownFields:
     """The unknown fields in the values that one write has fetched.
 
-    The transaction decodes items with `fetch`, and encodes them with `keep`. Both make this object
-    the `carrier` of their purpose, so that the codecs call back for each record. After the write
+    The transaction decodes items with `fetch`, and encodes them with `keep`. Both use a purpose
+    from `noting(self)`, which makes the codecs call this object for each record. After the write
     come `report` and `clear`. An *original* is a record that the write has fetched or received.
     """
 
@@ -147,7 +146,10 @@ class UnknownFields:
         return stored
 
     def restore(self, place: Place | None, form: ValueType, data: Any, value: Any) -> Any:
-        """Add the unknown fields to the decoded data of an argument, and return those."""
+        """Add the unknown fields of the records in `value` to its `data`, and return `data`.
+
+        This is for arguments that are encoded again, for the log or to be stored in a timer.
+        """
         self._place, self._replaced = place, None
         for record in [*records_in(form.codec, data, value)]:
             fields = record.codec.by_name(record.data)
@@ -181,12 +183,17 @@ class UnknownFields:
         return unknown
 
     def _of_replaced(self, codec: RecordCodec, record: Any) -> Fields | None:
-        """Apply rule 2. Returns None unless the record is a whole item that replaces its like."""
+        """Apply rule 2, if the record is a whole item that replaces one of the same class.
+
+        Otherwise the result is None.
+        """
         replaced = self._replaced
         if replaced is None or id(replaced.value) not in self._originals:
             return None
 
-        # If the write has assigned a dict, the codec has made the record from that.
+        # Usually the whole item is `_value` itself. But if the write has assigned a dict, the codec
+        # has made a new record from that, so we recognize it by having the item's codec. That
+        # proves nothing for a class that contains itself, whose inner records have that codec too.
         is_outermost = codec is replaced.form.codec and not codec.is_recursive
         if record is not self._value and not is_outermost:
             return None
@@ -254,8 +261,10 @@ def rewritten(form: ValueType, stored: bytes) -> bytes:
     value = form.fetch(stored, purpose)
     again = encode(form.root.lower(value, purpose))
 
-    # The value may have been in pydantic's format, from which a validator can make something that
-    # the declared type cannot hold. If our own format would lose that, keep the old bytes.
+    # Release 0.8 stored some types, such as `Iterable[Order]`, as pydantic's JSON, and we have just
+    # rewritten them with our codecs. Loading that JSON runs validators, which may produce more than
+    # the type declares, such as an extra key in a TypedDict. If the rewrite has lost a key or
+    # changed a value, keep the old bytes.
     if form.traits.has_two_forms:
         changes = {one.change for one in Comparison(value, form.fetch(again)).differences}
         if changes & {Change.KEY, Change.VALUE}:

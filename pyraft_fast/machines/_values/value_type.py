@@ -110,8 +110,9 @@ class ValueType:
         traits = self.traits = Traits(self.codec, builder.has_validators)
         _check_missing(where, traits)
 
-        # Until a cluster is upgraded, some types must be written as an earlier release does. For
-        # those, `former` starts as None, and `_legacy` builds it from `declaration`.
+        # Until a cluster is upgraded, some types must be written as an earlier release does.
+        # `former` is the ValueType that does so. If it differs from this one, it starts as None,
+        # and `_legacy` builds it from `declaration`.
         self.declaration = kind, where, declared, annotated, is_argument, scope
         is_revised = builder.is_revised or traits.differs_at_level_9
         self.former: ValueType | None = None if is_revised else self
@@ -120,12 +121,14 @@ class ValueType:
         self.classes = traits.classes
         self.has_records = traits.has_records
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
+        # The declared type decides, so a `T` is stored as msgpack even where it stands for `int`.
         self.is_simple: bool = self.declared.kind in SIMPLE
         may_change = traits.allows_setattr or traits.has_changing_hashables
         self.is_fixed: bool = self.is_frozen and not may_change  # no write can change it
         self._has_zones = traits.has_zones
+        # it may be stored in the former format or in ours
         self._has_two_forms = traits.has_two_forms
-        self.escapes_null = needs_null_escape(self.codec)
+        self.escapes_null = needs_null_escape(self.codec)  # as keys, None and "null" could collide
         self.has_enums, self.has_fallbacks = bool(traits.enums), traits.has_fallbacks
         self.has_iterables = traits.has_iterables
         self.has_open_models = traits.has_open_models
@@ -159,7 +162,10 @@ class ValueType:
 
     @property
     def is_frozen(self) -> bool:
-        """Whether its values are not meant to be changed in place."""
+        """Whether its values are not meant to be changed in place.
+
+        A type that fills in the variables of a generic base class never counts as frozen.
+        """
         return self.declared is self and not self.traits.is_mutable
 
     # Words
@@ -183,7 +189,7 @@ class ValueType:
 
     def data_in(self, word: Any) -> Any:
         """The plain data in a word. Raises DecodeError."""
-        if type(word) is PackedArgument:
+        if type(word) is PackedArgument:  # a Python client's argument, still as msgpack
             return word.unpack()
         if type(word) is not str:
             return decode(word[len(PREPARED) :]) if self.is_prepared(word) else word
@@ -216,6 +222,7 @@ class ValueType:
         """Whether reading a word would generate a default. This does not run the factory."""
         if not self.has_generated:
             return False
+        # A probe raises as soon as a factory would run, after it has noted that.
         purpose = Purpose("call", "zones", "probe", "notes")
         try:
             self.parse(word, purpose)
@@ -270,6 +277,9 @@ class ValueType:
         if self.has_iterables:
             value = drained(value)
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
+
+        # A connection would send a plain True as `+OK`, so a real boolean travels wrapped in
+        # `Boolean`.
         if self.traits.may_show_bools:
             is_exact = is_typed and has_booleans and self.traits.hides_bools
             data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
@@ -354,7 +364,7 @@ class ValueType:
             return str(key)
         if type(key) is float and key - key != 0:  # infinity or NaN
             return _refuse_nan(str(key))
-        if type(self.codec) is Members and isinstance(key, Enum):
+        if type(self.codec) is Members and isinstance(key, Enum):  # an enum that msgspec refuses
             return self._text(self.codec.lower(key, KEY))
 
         if self.has_enums and not self.root.fits(key):
@@ -383,9 +393,9 @@ class ValueType:
 
     def canonical(self, key: Any) -> str:
         """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50")."""
-        if self.traits.has_changing_text:
+        if self.traits.has_changing_text:  # pydantic writes it, so we cannot normalize it
             return self.name(key)
-        if type(key) is int and self.kind is not int:
+        if type(key) is int and self.kind is not int:  # 1 must get the name of 1.0 or Decimal(1)
             key = msgspec.convert(key, self.kind)
         data = self.root.lower(key, KEY)
         return self.name(data) if type(data) is float else self._text(plain.plain(data))
@@ -394,6 +404,7 @@ class ValueType:
         """The key that is stored under a name."""
         if self.kind is int:
             return int(name)
+        # `name` writes bytes as a JSON string of base64, with its quotes.
         if self.traits.takes_bytes and name.startswith('"') and not self.escapes_null:
             return self.root.lift(plain.from_json(name), ARGUMENT)
         return self.read(unescape_null(name) if self.escapes_null else name, True)
@@ -401,9 +412,10 @@ class ValueType:
     # Stored values
 
     def keep(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
-        """The stored form of a value. Raises ValidationError or TypeError for any other type.
+        """Check a value, and encode it for the state. Raises ValidationError or TypeError.
 
-        A value whose form equals `before`, the previously stored form, need not pass any check.
+        `before` is the value as it was stored until now. If the value still encodes to those bytes,
+        it need not pass the checks. With `has_limits`, constraints are checked too.
         """
         return self.encoded(value, before, STORE_LIMITED if has_limits else STORE, ENCODE)
 
@@ -459,6 +471,8 @@ class ValueType:
                 return before
             raise
 
+        # We add an offset to each time in a named zone, which release 0.6 did not. So an unchanged
+        # value from that release encodes to more bytes than before.
         may_have_offsets = self._has_zones and type(before) is bytes and len(stored) > len(before)
         if may_have_offsets and self._only_lacks_offsets(before, value):
             return before
@@ -498,6 +512,8 @@ class ValueType:
 
         Another release may have stored it, as an `int` where this one has `int | None`.
         """
+        # Bytes may be the msgpack of another release's wider type, and a number may need
+        # converting, as from `int` to `float`. Any other simple value is returned as it is.
         if self.is_simple and (
             type(stored) is self.kind or type(stored) not in (bytes, int, float)
         ):

@@ -50,6 +50,7 @@ class Record(NamedTuple):
 
     def undeclared_at(self, paths: Container[str]) -> set[Any]:
         """The names of its unknown or extra fields that have one of these paths."""
+        # A model with `extra="allow"` has no unknown fields, since it holds them as extras.
         names = (
             self.codec.undeclared_in(self.data)
             if self.codec.takes_any_field and self.codec.has_extras
@@ -82,7 +83,9 @@ def _records(
     `outer` has the paths of the types around that part. `homes` has the one path of each record, in
     a type with too many paths to list.
     """
-    # Data that pydantic has written do not follow our codecs, and are searched in another way.
+    # Data that pydantic has written do not follow our codecs, and are searched in another way. A
+    # `Revised` type, such as `Iterable`, has such data unless they are marked as ours, as in
+    # `["@exact", data]`.
     if isinstance(codec, Revised) and codec.former is not None and not is_marked(data):
         data = codec.for_pydantic(data)
         codec = codec.former
@@ -95,14 +98,18 @@ def _records(
     # Give this part the path that the schema has for it.
     if codec in homes:
         path, outer = homes[codec].path, {}
-    elif codec in outer:  # go on as from the outer one, without the types in between
+    # A type inside itself takes the path of its outer occurrence. We forget the types in between,
+    # as if the walk were back there.
+    elif codec in outer:
         path = outer[codec]
         outer = {other: start for other, start in outer.items() if path.startswith(start)}
     else:
         outer = outer | {codec: path}
 
     if isinstance(codec, RecordCodec):
-        if isinstance(data, dict) == codec.is_array:  # a validator has read another layout
+        # The data are a dict where we expect an array, or the reverse. Only a validator can have
+        # accepted that, so we cannot match them with the fields.
+        if isinstance(data, dict) == codec.is_array:
             return
         yield Record(path, codec, data, value)
     if value is None:  # `_elements` has found no object for these data
@@ -113,13 +120,13 @@ def _records(
 
 def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:
     """Yield the direct parts of a value, each with its step and its data."""
-    if isinstance(codec, Tagged):  # only the data are a pair of name and value
+    if isinstance(codec, Tagged):  # a union whose data are (tag, data), while its value is bare
         pair = codec.member(data)
         if isinstance(pair, TupleCodec) and not isinstance(data, dict) and len(data) == 2:
             yield steps_of(pair)[1], data[1], value
     elif isinstance(codec, Choice):
         yield Step("", "", codec.member(data)), data, value
-    elif isinstance(codec, Backlink):
+    elif isinstance(codec, Backlink):  # an alias inside itself
         yield Step("", "", codec.target.bare), data, value
     elif isinstance(codec, Revised):
         is_generator = type(value) is type(iter([]))  # which must not be used up
@@ -128,6 +135,7 @@ def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:
     elif isinstance(codec, RecordCodec):
         yield from _fields(codec, codec.by_name(data), value)
     elif isinstance(codec, MapCodec):
+        # A dict has two steps: to its keys, and to its values. Only the values are searched.
         yield from zip(repeat(steps_of(codec)[1]), data.values(), value.values())
     elif isinstance(codec, TupleCodec):
         yield from zip(steps_of(codec), data, value, strict=False)

@@ -77,6 +77,8 @@ class Choice(Codec):
 
     def _add_tag(self, member: Any, name: str | None) -> None:
         """Choose an alternative's tag. Raises TypeError if it cannot have a unique one."""
+        # A named tuple or TypedDict cannot take our tag: the one has no keys, and the other is a
+        # plain dict at run time, whose class we could not tell.
         if not isinstance(member, RecordCodec) or (
             not member.tag and (member.is_array or issubclass(member.cls, dict))
         ):
@@ -148,7 +150,7 @@ class Choice(Codec):
         return self._heads
 
     def fits(self, value: Any) -> bool:
-        if self.is_foreign:
+        if self.is_foreign:  # a subclass such as `Tagged`, whose values always need `lower`
             return False
         for codec in self.members:  # noqa: SIM110
             if codec.fits(value):

@@ -88,6 +88,7 @@ class ItemsCodec(Codec):
             raise prefix_path(error, f"[{at}]") from None
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
+        # `begin_array` gives the length, or -1 without moving on if no array comes next.
         count = source.begin_array() if self._is_sequence else -1
         if count < 0:
             return Codec.read(self, source, purpose)
@@ -135,6 +136,9 @@ class ItemsCodec(Codec):
         """
         if not purpose.is_stored or isinstance(self.item, Scalar):
             return False
+
+        # With unknown fields, we assume that those were the difference. Otherwise we compare the
+        # data, unless a new value is being stored, such as a list that stands in for the set.
         if purpose.has_unknown:
             return True
         return not purpose.is_strict and len({*map(encode, data)}) > len(container)
@@ -295,8 +299,10 @@ class MapCodec(Codec):
 
     def _lower_key(self, key: Any, purpose: Purpose) -> Any:
         """Return a key's data, in a form that can itself be a key."""
+        # A local answer keeps its leaves as objects. A key with parts may become JSON, so it is
+        # lowered as for a remote caller.
         data = self._key.lower(key, RETURN if purpose.is_local and self._has_parts else purpose)
-        if self._escapes_null and purpose.is_call:
+        if self._escapes_null and purpose.is_call:  # in a call, a None key travels as "null"
             return escape_null(data)
         if type(data) is str:
             return data

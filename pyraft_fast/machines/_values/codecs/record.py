@@ -95,8 +95,9 @@ class RecordCodec(Codec):
         self._names = tuple([slot.name for slot in self._slots])
         self._head = self.head_with(self.tag)
         self._known = {TAG, GIVEN, *self.tag, *[field.stored_name for field, _ in fields]}
-        self._blank = dict.fromkeys(self._names)
+        self._blank = dict.fromkeys(self._names)  # copied for each new dict of fields
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
+        # The stored names of the renamed fields, by their own names.
         self.stored_names = {
             field.own_name: field.stored_name for field, _ in fields if field.own_name
         }
@@ -184,7 +185,7 @@ class RecordCodec(Codec):
                     f"{self.cls.__name__} has {own!r}: make one of the declared class from it"
                 )
 
-        if self.tag:
+        if self.tag:  # the data begin with the tag, so the positions are not those of the fields
             return tuple(value)
         pairs = zip(self._slots, value, strict=False)
         items = [slot.codec.lower(item, purpose) for slot, item in pairs]
@@ -352,6 +353,9 @@ class RecordCodec(Codec):
     def fits(self, value: Any) -> bool:
         if type(value) is not self._class or self.has_extras or self.is_recursive:
             return False
+
+        # A decoded model has all its fields set, so one with unset fields would not come back as it
+        # is.
         if self._is_model and len(getattr(value, FIELDS_SET)) != len(self._slots):
             return False
         if self._class is dict and len(value) != len(self._slots):
@@ -406,7 +410,7 @@ class RecordCodec(Codec):
         fields = self._lift_fields(data, purpose)
         record = fields if self._rebuild is None else self._rebuild(fields)
         if purpose.is_strict and self.post_init is not None:
-            records.check_struct(record)
+            records.check_struct(record)  # lets a msgspec struct's hook refuse the value
 
         if purpose.carrier is not None:
             # `_lift_fields` reuses only the data that have exactly the known fields.
@@ -441,6 +445,7 @@ class RecordCodec(Codec):
         A Redis client's JSON has never been through the hook, which may complete it. A Python
         caller's instance has, so the hook gets a copy, and can only refuse it.
         """
+        # A hook with `InitVar` parameters needs their values, which release 0.6 does not pass.
         if purpose.is_legacy or not self._takes_init_vars:
             self.post_init(record if purpose.is_text else copy.deepcopy(record))
         elif purpose.is_text:  # a Python caller's `InitVar` is gone once its hook has run
@@ -522,7 +527,7 @@ def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: P
     # leaves the field out is making a new record, so it gets the default if there is one.
     if field.missing is not UNSET and not (purpose.is_text and field.default):
         fields[field.name] = copy.deepcopy(field.missing)
-    elif field.default is None:
+    elif field.default is None:  # a TypedDict's optional key, which stays absent
         del fields[field.name]
     else:
         fields[field.name] = field.default(fields)

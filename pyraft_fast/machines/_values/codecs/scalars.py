@@ -55,7 +55,7 @@ def _alternatives_of(hint: Any) -> list[Any]:
     info = kinds.type_info(hint)
     alternatives = []
     for part in getattr(info, "types", [info]):
-        part = getattr(part, "type", part)
+        part = getattr(part, "type", part)  # unwraps msgspec's `Metadata`
         # While a test uses freezegun, msgspec does not recognize the real datetime and date.
         if part == kinds.CustomType(Real.datetime):
             part = kinds.DateTimeType()
@@ -74,7 +74,7 @@ def _is_among(kind: Any, classes: tuple[type, ...]) -> bool:
 
 
 class Scalar(Codec):
-    """A type without parts, or a union of such types. msgspec converts between their forms."""
+    """A type without parts, or a union of such types, like `int | str | None`."""
 
     def __init__(self, hint: Any) -> None:
         Codec.__init__(self)
@@ -159,7 +159,7 @@ class Scalar(Codec):
         """Lower a value whose class the type does not name, such as an int for a float."""
         kind = type(value)
         if kind is int and self.hint is float:
-            return value + 0.0 if purpose.is_key else value
+            return value + 0.0 if purpose.is_key else value  # as a key, 1 must look like 1.0
         if (kind is str or kind is int) and value in self._members:
             return value
 
@@ -174,8 +174,9 @@ class Scalar(Codec):
         if not purpose.is_legacy and (standard := leaves.standard(value)) is not value:
             return self.lower(standard, purpose)
 
-        # A member of another enum is matched by name. Anything else is stored only if it can be
-        # read back as this type.
+        # A member of another enum is matched by name, except in the lenient pass that only tests
+        # whether a stored value has changed. Anything is stored only if it can be read back as this
+        # type.
         if isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored):
             data = leaves.own_member(value, self._classes)
         else:
@@ -193,7 +194,8 @@ class Scalar(Codec):
                 return int(value)
             return value + 0.0  # and -0.0 equals 0.0
 
-        if type(value) is not Decimal and isinstance(value, datetime):  # a failing test is slow
+        # A failing `isinstance` is slow, so decimals skip it.
+        if type(value) is not Decimal and isinstance(value, datetime):
             return self._spelled_datetime(value, purpose)
 
         if isinstance(value, Decimal):
@@ -201,6 +203,9 @@ class Scalar(Codec):
                 raise TypeError(DECIMAL_NAN)
             if purpose.is_key:
                 return leaves.without_zeros(value)
+
+            # Outside the state, only arguments and answers between Python programs have
+            # `has_zones`.
             is_for_python = purpose.has_zones and not purpose.is_stored
             may_be_int = is_for_python and self._has_decimal and _is_among(int, self._classes)
             if may_be_int and value.as_tuple().exponent == 0:
@@ -218,6 +223,8 @@ class Scalar(Codec):
         if value.tzinfo is not None:
             return leaves.lower_datetime(value, purpose)
         if value.fold and purpose.has_folds and type(value) is datetime:
+            # `fold` marks the hour that repeats when summer time ends. We record it by writing
+            # FOLDED, a lowercase "t", between the date and the time.
             return value.isoformat(FOLDED)
         return value
 
@@ -256,9 +263,9 @@ class Scalar(Codec):
     def _lift_text(self, text: str, purpose: Purpose) -> Any:
         """The value of a text that msgspec would misread, or None."""
         if self._has_datetime:
-            if purpose.has_zones and text.endswith("]"):
+            if purpose.has_zones and text.endswith("]"):  # as in "...[Europe/Paris 0]"
                 return leaves.lift_zoned(text, purpose)
-            if text[10:11] == FOLDED and not purpose.is_text:
+            if text[10:11] == FOLDED and not purpose.is_text:  # the separator after the date
                 return leaves.lift_folded(self._decode(encode(text)))
 
         # A connection delivers bytes as text, which msgspec would take for base64.
@@ -266,8 +273,8 @@ class Scalar(Codec):
             return text.encode("utf-8", "surrogateescape")
 
         if self._has_decimal and not purpose.is_text:
-            # In `Decimal | float`, msgspec would make a float of "19.90". But a connection turns
-            # an `int` into text too.
+            # In `Decimal | float`, msgspec would make a float of "19.90". But an `int` may arrive
+            # over a connection as text too, so in `Decimal | int` plain digits stay an int.
             may_be_int = not purpose.is_stored and _is_among(int, self._classes)
             if is_decimal(text) and not (may_be_int and text.lstrip("-").isdigit()):
                 return Decimal(text)
