@@ -39,6 +39,8 @@ the earlier text of changed writes, which calls the private methods here. The fi
 command's docstring is its help in COMMAND DOCS.
 """
 
+# In these modules, `self._work.store.level` is the cluster's level, and each constant in `rules` is
+# the level at which one behaviour begins. `self.now` is the time of the running command.
 from pyraft_fast._legacy import ready as _old_writes  # noqa: F401  # registers them for replays
 from pyraft_fast.ready.config import Changed, Config, News, Value
 from pyraft_fast.ready.limits import Limits, Use

@@ -164,6 +164,7 @@ class Limits(Machine):
         tolerance = min(SAME_END_SECONDS, window.seconds / 10)
         if not abs(seconds - left) <= tolerance:
             return False
+        # Below that level, a call without a limit never finds a window by its end.
         if limit is not None or self._work.store.level < rules.WINDOWS_BY_END:
             return limit == window.limit
 

@@ -107,8 +107,8 @@ class Lock:
     # For threads
 
     def __enter__(self) -> Lock:
-        # A node has its blocking calls under `sync`, a Client blocks anyway, and AsyncClient
-        # cannot.
+        # We need blocking calls. A node has them under `sync`, and a Client has no others. An
+        # AsyncClient has none, and is the only one with `__aenter__` but no `sync`.
         if hasattr(type(self._cluster), "__aenter__") and not hasattr(self._cluster, "sync"):
             raise TypeError("this client is for coroutines: write `async with Lock(...)`")
         self._begin(getattr(self._cluster, "sync", self._cluster))
@@ -266,6 +266,7 @@ class Lock:
         """Whether the cluster may have given us the lock, or may yet, although entering failed."""
         if isinstance(error, GeneratorExit):  # the event loop is gone, so nothing can be sent
             return False
+        # NotFree is a definite refusal, but only of the last `take`.
         return self._was_uncertain or not isinstance(error, NotFree)
 
     def _end(self) -> None:

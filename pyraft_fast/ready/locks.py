@@ -82,7 +82,9 @@ class Locks(Machine):
         Call it after giving up on a `take`, which may still be on its way and arrive later.
         """
         self.release(name, owner)
+        # Nodes of release 0.6 do not know this field, so it stays empty until the upgrade.
         if is_upgraded(self):
+            # Assigning over an item that has a deadline would log a warning.
             self.withdrawn_owners.pop(owner, None)
             self.withdrawn_owners[owner] = name
             self.withdrawn_owners.expire(owner, WITHDRAWN_SECONDS)

@@ -150,6 +150,7 @@ class Queue(Machine):
             return False
 
         del self.leases[id]
+        # A job in its last attempt is in `failed`, and has nothing to wait for.
         if delay > 0 and id in self.jobs:
             check_upgraded(self, "a delay")
             del self.taken[id]

@@ -235,6 +235,7 @@ class Schedule(Machine):
             return
 
         # A claimed job sleeps until its lease ends, so its slot tells that time.
+        # The remainder turns a part's key into its slot, and the division gives seconds.
         lease_end = self.asleep.get(name, 0) % PART_STEP / SLOTS
         key = _key_of(self.runs[name])
         self.withdrawn_runs.set(key, True, keep_expiry=False)
@@ -293,6 +294,7 @@ class Schedule(Machine):
         is_naive = run.every is not None and run.due.tzinfo is None  # it counts as local time
         if (is_named or is_naive) and self._work.store.level >= rules.ZONED_SCHEDULES:
             exact = run.due.astimezone(timezone.utc)
+            # The comparison is unequal for a time in such an hour, and for any time without a zone.
             if (run.every or 0) % DAY_SECONDS or exact != run.due:
                 run.due = exact
 
@@ -308,6 +310,7 @@ class Schedule(Machine):
         self.awake.pop(name, None)
         self._leave_slot(name)
         part = self._open_part(slot)
+        # At earlier levels, a job that moves stays listed in its slot, so its part is not recorded.
         self.asleep[name] = part if self._work.store.level >= rules.VACATED_SLOTS else slot
         self.slots[part] = [*self.slots.get(part, []), name]
 
@@ -375,6 +378,7 @@ def _key_of(run: Run) -> str:
 
 def _last_in_series(first: datetime, seconds: float, until: datetime) -> datetime:
     """The last time up to `until` that is a whole number of periods away from `first`."""
+    # As in `_settle_zone`, only periods of whole days follow a zone's wall clock.
     if first.tzinfo is None or seconds % DAY_SECONDS:
         first = first.astimezone(timezone.utc)
     # Within one zone, Python counts by the wall clock, so 3:00 stays 3:00 in summer.

@@ -13,4 +13,6 @@ it gets the whole state again.
 
 As in `_state`, a `StoreView` stands for one dict of a machine, or for all its other fields. Its
 `store_name` identifies it, and an item's *name* is the string under which its key is stored.
+
+The *serving thread* applies the log and runs commands. A form's `fetch` decodes a stored value.
 """

@@ -23,6 +23,7 @@ class DictChange(Generic[K, V]):
     items: Mapping[K, V]
     gone: tuple[K, ...]
     is_whole: bool
+    # The place of this change in the log, from which a reader can resume on any node.
     position: Position
 
 

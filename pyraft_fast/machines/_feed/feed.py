@@ -80,7 +80,7 @@ class StateCopy:
 class FeedListener(Protocol):
     """Hears of each change at once, in the thread that applies the log.
 
-    A shared node uses this to keep the copies in its other worker processes up to date.
+    Several worker processes may share one node. It uses this to update their copies of the state.
     """
 
     def changed(self, view: StoreView) -> None: ...
@@ -150,6 +150,7 @@ class Feed:
         if self._frozen:
             self._frozen.pop(view.store_name, None)
 
+        # A store's `version` is the index of the log entry that is being applied.
         entry = self._store.version
         if entry != self._entry:
             self._entry, self._place = entry, 0
@@ -173,6 +174,7 @@ class Feed:
         size = self._bytes + CHANGE_BYTES * len(self._records)
         for weak in list(self._readers):  # other threads add to it
             reader = weak()
+            # A reader that still waits for the whole state has no number, and may need any change.
             if reader and (reader.number or 0) <= self._first and size <= reader.backlog_bytes:
                 return True
         return False
@@ -183,6 +185,7 @@ class Feed:
         A reader that woke at a command's first change would take the GIL from the command, and go
         back to sleep before its second.
         """
+        # The node calls the keys of this dict after those entries. Without it, we wake at once.
         deferred = self._store.changes.deferred
         if deferred is not None and self._waiting:
             deferred[self._wake_now] = None
@@ -203,6 +206,7 @@ class Feed:
         self._bytes = 0
         self.next += 1  # skip a number, so that every reader finds a gap
         self._first = self.next
+        # Place 0 of the next entry comes after all changes so far, so nobody can resume from those.
         self._missing = self._store.version + 1, 0
 
         self.has_ended = False
@@ -240,7 +244,7 @@ class Feed:
         self._store.changes.has_feed = True
 
     def whole(self, machine: Machine) -> StateCopy:
-        """Capture a machine's current state. Run this through `Machines.reading`.
+        """Capture a machine's current state. Run this as a read, through `Machines.reading`.
 
         It takes about 40 ms for a million items. Readers share the copy until an item changes.
         """
@@ -249,8 +253,8 @@ class Feed:
         fields = machine._fields
         tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
         if VERSION in fields.changes:
-            # This read has the state in its own version only as uncommitted changes, which a copy
-            # of the stores would lack.
+            # The machine's version is not stored yet, so this read has set it as a change of its
+            # own. A copy of the stores would lack such changes, so we read through the machine.
             names = [name for name in fields.forms if fields.before(name) is not None]
             attributes = [field_of(fields, name) for name in names if name != VERSION]
             whole.values = {name: getattr(machine, name) for name in attributes}

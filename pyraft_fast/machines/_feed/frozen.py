@@ -27,6 +27,8 @@ class FrozenItems:
         self.view = view
         self._names = list(dict.keys(view.data))
         self._stored = list(dict.values(view.data))
+        # Set if a release has changed the default of a field that old items still lack. Those must
+        # keep the first default, which its `completed` fills in.
         self._first_defaults = view.first_defaults
         self._by_key: dict[Any, Any] | None = None
         self._shared_values: list[Any] | None = None
@@ -39,7 +41,8 @@ class FrozenItems:
         return (name if is_plain else key_of(view, name) for name in self._names)
 
     def _values(self) -> Iterator[Any]:
-        # The store packs strings that have wide characters.
+        # The store keeps strings with wide characters in a compact wrapper, `Packed`. We have
+        # copied its raw values, so we must unwrap those ourselves.
         values = (unpacked(item)[1] if type(item) is Packed else item for item in self._stored)
         if self._first_defaults is None:
             return values
@@ -58,6 +61,7 @@ class FrozenItems:
             values = self._shared_values
             if values is None:
                 values = [form.fetch(stored) for stored in self._values()]
+            # A custom class with a hash passes for frozen, but some can still be changed in place.
             if form.is_frozen and not form.traits.has_changing_hashables:
                 self._shared_values = values
             return dict(zip(self._keys(), values, strict=True))

@@ -29,4 +29,23 @@ threads are those of `_state`. A query must agree with a loop over the dict at t
 
 A write that a plain handler calls, or that is in an old log, runs on every node. It must behave
 alike on all releases, so newer checks wait for the cluster's level (`transaction.rules`).
+
+A *plain handler* is a program's function outside any machine. `is_replayed` is True in such a write
+below level 7, where queries must stay as lenient as they were then.
+
+Terms
+-----
+- A *subscript*, as in `by_owner["ann"]`, fixes the first fields. *Bounds* limit the next ones.
+- A *sort key* encodes one field. Its first byte tells the field's *kind*, such as number or string.
+- A form decodes stored values with `fetch`, and encodes them with `keep`. Its *codec* is a tree
+  that mirrors the type: `Choice` is a union, `ItemsCodec` a list or set, and `Scalar` a leaf. A
+  codec can `lift` plain data to a value, and `lower` a value to plain data.
+- A table has the running command's mutable values in `held`, and its encoded ones in `changes`. Its
+  `overlay` has the changes in flight, and is None outside the pipeline. `was_there` tells whether
+  an item was alive before the command, and `walk` records that the command depends on all items.
+- A *generated default* comes from a factory such as `uuid4`, so it may differ in each decoding.
+- A `FieldWatch` notices changes in place, by remembering which object each indexed field was. Each
+  index has a `bit`, by which it asks for the changes to its own fields.
+- `Indexer` is a `View` of `_state.views`: derived data that a node builds in short steps between
+  commands. `_complete` finishes the build at once, and `_refresh` is called for changed items.
 """

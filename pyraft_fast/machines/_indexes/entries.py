@@ -47,8 +47,9 @@ BY_KEY: Final = ("@key",)  # the fields of an index without columns, in which on
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
 # Values of these classes have a sort key without any conversion.
 ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})
-# As text, "10" comes before "9".
+# Classes whose text has the wrong order, since "10" comes before "9".
 NUMERALS: Final = (Number, IPv4Address, IPv4Network, IPv6Address, IPv6Network)
+# A cursor names the class of each value, and may name only these.
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
 # For each kind of field, a value as `comparable` would give it. The first byte of its sort key is
 # the one that a bound for that field must have.
@@ -256,6 +257,7 @@ class Layout:
         self.fields = fields
         self.columns = []
         if fields != BY_KEY:
+            # An index without fields has one column with an empty path, for the value itself.
             self.columns = [Column(form.codec, form.title, field) for field in fields or ("",)]
         many = [column for column in self.columns if column.split is not None]
         if len(many) > 1:
@@ -309,6 +311,7 @@ class Layout:
         if not unknown:
             return None
 
+        # The known prefix ends at the first unreadable field, or at a list, which has many values.
         keys = []
         for column in self.columns:
             if column is unknown[0] or column.split is not None:
@@ -366,6 +369,7 @@ def write_cursor(fields: list[Any], name: str) -> str:
 def read_cursor(cursor: str) -> list[Any]:
     """The fields and the name in a cursor. Raises ValueError or TypeError."""
     try:
+        # Restore the padding that `write_cursor` has stripped. Too much of it does no harm.
         parts = json.loads(base64.urlsafe_b64decode(cursor + "=="))
         return [msgspec.convert(data, CURSOR_TYPES[name]) for name, data in parts]
     except (KeyError, RecursionError, msgspec.ValidationError):

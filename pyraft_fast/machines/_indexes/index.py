@@ -45,6 +45,7 @@ def _warning_of_lone_bound(query: Callable[P, R]) -> Callable[P, R]:
 
     @wraps(query)
     def checked(*args: P.args, **kwargs: P.kwargs) -> R:
+        # The two arguments are `self` and `low`.
         if len(args) == 2 and args[1] is not None and "high" not in kwargs:
             index: Any = args[0]
             index._order.warn_lone_bound(query.__name__)
@@ -274,6 +275,8 @@ class Order:
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields, table.names), unique, name)
         self.indexer.add(self.entries)
+        # An index by keys that have no order has no columns. It still takes one subscript, so that
+        # the query can explain the problem.
         self.field_count = len(self.entries.layout.queried) or 1
         self.has_text_order = self.entries.layout.has_text_order
         self._warnings: set[tuple[str, str]] = set()  # the (command, text) pairs that were logged
@@ -311,6 +314,7 @@ class Order:
 
         Other such types only get a warning, since the text of a path may be just what is meant.
         """
+        # The order does not matter for fields that the subscript or two equal bounds fix.
         equal_fields = count_equal(low, high)
         columns = self.entries.layout.columns[selected_fields + equal_fields :]
         for bound in (low, high):
@@ -355,6 +359,7 @@ class Order:
         self.indexer.table.walk()
         self.indexer.prepare(self.entries)
         named = ((entry, name_in(entry)) for entry in self.entries.between(b"", TOP))
+        # Without its end, which identifies the item, an entry has only the indexed fields.
         cut = ((entry.removesuffix(self.indexer.end_of(name)), name) for entry, name in named)
         for (fields, name), (others, other) in pairwise(cut):
             if fields == others:

@@ -100,7 +100,9 @@ class Indexer(View):
         self.sorts_keys = (
             not table.has_str_keys
         )  # rather than their names, so that 9 comes before 10
-        self.is_ready = False  # `prepare` has nothing to do
+        # True if the build is done and no item is unreadable or incomplete, so that queries can
+        # skip `prepare`.
+        self.is_ready = False
         self.watched_fields: dict[str, Any] | None = None  # the fields that `OwnChanges` watches
         self._layers: list[Layer] = []  # the `in_flight` layers of the indexes
 
@@ -130,7 +132,8 @@ class Indexer(View):
 
     def add(self, index: Entries) -> None:
         """Add an index, before the first item."""
-        index.bit = 1 << (len(self.indexes) % 64)  # indexes may share a bit
+        # The mask has 64 bits. Indexes that share one only cause each other needless updates.
+        index.bit = 1 << (len(self.indexes) % 64)
         self.indexes.append(index)
         self._plain_columns.append((index.layout.plain_names, index.layout.kinds))
 
@@ -144,6 +147,8 @@ class Indexer(View):
         self._projection = part
         self._picked_names = None
         self._reads_all = bool(self._paths) or self.table.form.is_simple
+        # The projection of a record with named fields reads into a dict. Only then can we cut
+        # single fields out of the bytes.
         if type(part) is RecordCodec and part.cls is dict:
             self._picked_names = tuple([encode(field.stored_name) for field, _ in part.fields])
             self._parts = {
@@ -434,11 +439,13 @@ class Indexer(View):
         # At old levels, one unreadable item fails every query. Fetching it raises the error.
         if index.gaps and self.is_replayed():
             has_property = any(column.has_property for column in index.layout.columns)
+            # Below level 5, that holds only for an index over a property.
             if has_property or table.transaction.rules.computes_writes:
                 for name in index.gaps:
                     table.fetch(name)
 
         # An item that lacks a generated default is sorted by a value that this node has made up.
+        # So the command gets TryAgain until the default is stored, unless it runs in the pipeline.
         lacks_default = self._incomplete and table.is_incomplete and table.value_codec.has_generated
         if lacks_default and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.store_name}")
@@ -452,6 +459,8 @@ class Indexer(View):
         if self.is_replayed():
             return  # `prepare` has decided for the whole index
         for name, gap in index.gaps.items():
+            # The unreadable field is an enum, a literal or a str, and the query asks for one value
+            # of it. This release can read that value, so the item cannot have it.
             if gap.is_label and gap.known_fields < equal_fields:
                 continue
             if first < gap.prefix + TOP and gap.prefix < end:
@@ -489,6 +498,7 @@ class Indexer(View):
         owners: dict[bytes, list[str]] = {}  # the changed items, by the prefixes that they get
         for name, stored in changes.items():
             if stored is not None:
+                # `walk_max` limits the tables that a migration may use, and `prepare` checks it.
                 if not self.is_ready or table.transaction.walk_max:
                     self.prepare(index)
                 for prefix in index.layout.prefixes(self.part_of_stored(name, stored)):

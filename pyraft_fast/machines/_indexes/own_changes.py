@@ -29,6 +29,9 @@ class OwnLayer(Layer):
     To hide an item, we have to decode it and compute its entries. So removed and expired items stay
     visible at first. `Query` filters them out by name, and has them hidden once they get in its
     way.
+
+    From `Layer`, it has `unseen`, the names that need an update, and `items`, which maps a name to
+    a pair: the item's entries below, and those in this layer.
     """
 
     def __init__(self, below: EntrySet) -> None:
@@ -52,13 +55,14 @@ class OwnChanges:
 
     def note_fetch(self, name: str, value: Any) -> None:
         """Watch a value that the command has fetched, and can change in place."""
-        # `add` must know of our own reference in `remembered`, since it counts references. It
-        # returns True if an earlier object for this item had changed.
+        # The watch forgets a value once its reference count shows that the command has let go of
+        # it. So it must know if the transaction has one more reference, which `remembered` tells.
+        # `add` returns True if an earlier object for this item had changed.
         if self.watch.add(name, value, id(value) in self._table.remembered):
             self._note_stale(name)
 
     def note_change(self, name: str) -> None:
-        """Note that the command sets or removes an item, or that a savepoint rolls it back."""
+        """Note that an item is set or removed, or restored after a failed `self.other` call."""
         self._unwatched.add(name)
         self._note_stale(name)
 
@@ -108,6 +112,7 @@ class OwnChanges:
         elif name in layer.items or name not in table.changes:
             # The item is gone. We hide it now if we know its entries already, or if the command has
             # not removed it, so that it does not belong in `removed`.
+            # `...` stands for no item, and gives no entries.
             part = ...
         else:
             layer.removed.add(name)
@@ -120,7 +125,8 @@ class OwnChanges:
         if name in layer.items:
             before = layer.items[name][0]
         elif index.layout.list_path is None and entries and entries[0] in below:
-            before = entries  # an item has only one, so we need not decode it
+            # Unless a list is indexed, an item has one entry. It is below too, so it is unchanged.
+            before = entries
         elif type(below) is Layer and name in below.items:
             before = below.items[name][1]
         else:
@@ -145,6 +151,7 @@ class OwnChanges:
         # An attempt may cost as much as the filtering has so far. Doubling the threshold keeps the
         # sum of the failed attempts in proportion too.
         layer.filtered_max = 2 * layer.filtered
+        # This gives None if it would have to look at more items than that.
         names = table.due_names(layer.filtered // HIDING_COST)
         if names is not None:
             for name in names:

@@ -48,10 +48,13 @@ class Query:
         # Reading it back from the field gives the variable its C type.
         table = self._table
         table.walk()
+        # `prepare` finishes the build. It also stops a migration if the table has more than
+        # `walk_max` items, so it must run whenever that limit is set.
         if not self._indexer.is_ready or table.transaction.walk_max:
             indexer.prepare(index)
 
         # Only a subscript finds the items that have a None.
+        # True makes us search the second sequence of entries too.
         self._has_none = bool(equal)
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
@@ -78,6 +81,8 @@ class Query:
         first = self._bound(equal, low)
         last = first if high is low else self._bound(equal, high)
         if first is None or last is None:
+            # At earlier levels, a bound of the wrong type passes if the index is empty and there is
+            # no subscript.
             if not self._drops_bounds() or self._has_none or self._source.count(b"", TOP):
                 fields = self._index.layout.sorted_by
                 raise TypeError(f"the bound of an index over {fields} has another type")
@@ -124,6 +129,7 @@ class Query:
             if part != part:
                 raise CommandError("NaN cannot be a bound of an index")
             column = columns[at]
+            # `kept` has the classes that need no conversion to get a sort key.
             is_kept = type(part) in column.kept
             key = sort_key(part if is_kept else self._standard(column.comparable(part)))
             if key[0] != kinds[at] and part is not None:
@@ -216,7 +222,11 @@ class Query:
         return [self._table.key_of(name) for name in self.names(reverse, limit, offset)]
 
     def _entries(self, reverse: bool, limit: int) -> list[bytes]:
-        """Return up to `limit` entries of the range, without those of removed or expired items."""
+        """Return up to `limit` entries of the range, without those of removed or expired items.
+
+        Hiding an item in the command's layer means decoding it. So the layer still shows those in
+        its `removed` and, if it `has_due`, expired ones. We filter them by name.
+        """
         own = self._own
         layer = self._layer
         first = self._first

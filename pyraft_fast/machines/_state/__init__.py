@@ -17,6 +17,14 @@ So a *key* is the program's object, and a *name* is the string under which its i
 `form` is a `ValueType`: its `fetch` decodes a stored value, and its `keep` encodes one. An item is
 *due* if its deadline has passed. Commands do not see it, but it stays until a log entry removes it.
 
+`databases.enter(name)` returns a store, and `get_untracked` is a plain lookup in its `data`. A
+form's `kind` is its Python type. It `is_simple` if its values are stored without encoding, as a str
+or an int is, and `is_fixed` if they cannot be changed in place. `has_limits` means constraints.
+
+A machine has its node's transaction in `_work`, and the view of its other fields in `_fields`. A
+command *walks* a table if it depends on all items, as a loop or `len` does. A *savepoint* undoes a
+call to another machine (`self.other`) if that raises. The *feed* reports changes to `node.changes`.
+
 Three layers
 ------------
 A write normally runs on one node, in the leader's *write pipeline*. Its changes are *captured* for
@@ -32,6 +40,9 @@ those that a plain handler calls, and those in old logs. Every node runs them, a
 changes directly. To get the same result on nodes of different releases, they follow the `rules` of
 the *level*, a number on which the cluster agrees through the log.
 
+A *plain handler* is a program's function in the node's table of commands, outside any machine. *Old
+logs* are from below level 5. A *batch* is a group of calls that the pipeline runs together.
+
 `tables` and `containers` are the objects that a command finds in `self`. `assignments`,
 `attributes` and `expiry` decide what its assignments mean. `views` is the base of indexes, which
 must not be confused with a `StoreView`, a command's access to one store.
@@ -41,6 +52,10 @@ Data from other releases of the program
 - A record may have *unknown fields*, which this class does not declare. A write must keep them.
 - It may lack a new field with a *generated default*, such as `uuid4`. Each decoding would invent
   another value, so only a command that stores that value may see it. Others get TryAgain.
+- A higher version of a class needs a *migration* (`_versions`). That converts the items, and runs
+  the program's `migrate` as a write. After the *switch* to the new class, converted values wait in
+  a *spare* store until they are moved into place.
+- A class's `drops` names removed fields whose data are to be deleted.
 
 Threads
 -------

@@ -21,7 +21,10 @@ from pyraft_fast.machines._values.table import Table
 
 @Table.register
 class AssignedDict:
-    """An ordinary dict that was assigned to a field, with the methods of a `Table` added."""
+    """An ordinary dict that was assigned to a field, with the methods of a `Table` added.
+
+    `Table` is the public type of a dict whose items can expire. In `ttls`, None means never.
+    """
 
     def __init__(self, table: StoredDict, items: dict[Any, Any]) -> None:
         self.table = table
@@ -32,6 +35,7 @@ class AssignedDict:
         return getattr(self.plain, name)
 
     def __setitem__(self, key: Any, value: Any) -> None:
+        # Another value is a new item, which does not inherit the expiry.
         if self.ttls and self.plain.get(key) is not value:
             self.ttls.pop(key, None)
         self.plain[key] = value
@@ -65,6 +69,7 @@ def _forward(name: str) -> Callable[..., Any]:
 
     def method(self: AssignedDict, *args: Any) -> Any:
         found = getattr(self.plain, name, lambda *_: NotImplemented)(*map(_unwrapped, args))
+        # `|=` returns the dict itself. The attribute must keep the wrapper, with its `ttls`.
         return self if found is self.plain else found
 
     return method
@@ -133,6 +138,8 @@ class Assignments:
         owners: dict[int, StoredDict] = {}  # by the id of an assigned dict
         for table, attributes, name in self._places.values():
             value = attributes[name]
+            # After `self.a = self.b`, Python would show a change to one in both. Two stores cannot
+            # do that, so each dict may end up under only one attribute, its owner.
             is_table_in_use = isinstance(value, StoredDict) and self.value_of(value) is value
             owner = value if is_table_in_use else owners.setdefault(id(_unwrapped(value)), table)
             if owner is not table:
@@ -147,7 +154,8 @@ class Assignments:
         self.undo()
         for table, rows in contents:
             table.clear()
-            table.key_order = None  # it would miss the items that follow
+            # We fill `changes` directly, so the cached order of the keys would be stale.
+            table.key_order = None
             for name, stored, seconds in rows:
                 table.check_write(name)
                 table.changes.pop(name, None)  # it gets a new position
@@ -184,8 +192,10 @@ class Assignments:
 def assign_table(machine: StateOwner, name: str, value: Any) -> None:
     """Run `machine.name = value` for a field that is a dict."""
     transaction, attributes = machine._work, vars(machine)
+    # `self.votes += ...` assigns the same object again, which needs no work.
     if value is not attributes[name]:
         transaction.assignments = transaction.assignments or Assignments()
+        # A renamed field keeps the store with its earlier name.
         stored_names = {own: stored for stored, own in machine._fields.attributes.items()}
         store_name = f"{machine.machine_name}.{stored_names.get(name, name)}"
         transaction.assignments.assign(store_name, attributes, name, value)
@@ -215,7 +225,11 @@ def _kind(table: StoredDict) -> type[dict[Any, Any]]:
 
 
 def _note_lost_expiries(table: StoredDict, value: StoredDict | AssignedDict) -> None:
-    """Have the table warn if a plain dict replaces items that had a deadline."""
+    """Have the table warn if a plain dict replaces items that had a deadline.
+
+    Those items will never expire. `unstated` collects the ones for which the command has not said
+    whether it means that.
+    """
     if not (isinstance(value, AssignedDict) and table.has_deadlines()):
         return
     for key in value.plain.keys() - value.ttls.keys():

@@ -78,6 +78,7 @@ def _type_of(name: str, default: object) -> ValueType | None:
     is_compared_by_identity = type(default).__eq__ is object.__eq__  # a method, logger or lock
     if is_compared_by_identity and not isinstance(default, Enum):
         return None
+    # A descriptor is no data. A mutable value could be changed in place, in the class itself.
     if hasattr(type(default), "__get__") or not isinstance(default, Hashable):
         return None
     try:
@@ -95,6 +96,7 @@ def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
         object.__setattr__(machine, name, value)
         return
 
+    # Setting a cached property only fills a cache, so it is treated as in a read.
     is_write = transaction.is_write and not isinstance(declared, functools.cached_property)
     is_field = isinstance(declared, ImplicitField) and name not in own and declared.fits(value)
     if is_write and is_field:
@@ -106,7 +108,10 @@ def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
 
 
 def assign_for_command(machine: StateOwner, name: str, value: Any, resets: dict[Any, Any]) -> None:
-    """Set an ordinary attribute, and add a function that restores it to `resets`."""
+    """Set an ordinary attribute, and add a function that restores it to `resets`.
+
+    The transaction calls all `resets` before each command. They stay, so we warn only once.
+    """
     own, key = vars(machine), (id(machine), name)
     if key not in resets:
         resets[key] = functools.partial(_restore, own, name, own.get(name, MISSING))
@@ -135,6 +140,7 @@ def reset_caches(machine: StateOwner) -> None:
     own, resets = vars(machine), machine._work.resets
     for cls in type(machine).__mro__:
         for name, value in vars(cls).items():
+            # Unwrap a property (`fget`), or a descriptor that keeps its function in `method`.
             function = getattr(value, "fget", None) or getattr(value, "method", None) or value
             if isinstance(value, functools.cached_property):
                 resets[id(machine), name] = functools.partial(own.pop, name, None)
@@ -166,6 +172,7 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
     annotation may be meant as a local counter, so it gets one warning and leaves `bindings`.
     """
     rebound = ""
+    # We go backwards, so that deleting a binding does not shift those still to come.
     for at, (owner, space, name, value) in reversed([*enumerate(bindings)]):
         if space.get(name, MISSING) is value:
             continue

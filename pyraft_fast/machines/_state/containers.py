@@ -37,7 +37,8 @@ class DefaultTable(StoredDict):
         if key in self:
             return super().__getitem__(key)
         value = self.default_factory()
-        if not isinstance(self.default_factory, type):  # `lambda: EMPTY` would be shared by all
+        # A class makes a new object. But `lambda: EMPTY` would give all keys the same one.
+        if not isinstance(self.default_factory, type):
             value = deepcopy(value)
         if self.transaction.is_write:
             self[key] = value
@@ -69,7 +70,8 @@ class CounterTable(StoredDict):
 
     def _add(self, key: Any, count: int) -> None:
         self[key] += count
-        # `+=` keeps the expiry. This assignment is ours, so the program must get no warning for it.
+        # `unstated` has the items that were assigned without saying whether their deadline stays,
+        # and leads to a warning. This `+=` keeps the deadline, and is not the program's own line.
         if self.unstated:
             self.unstated.discard(self.name_of(key))
 
@@ -114,6 +116,9 @@ class PausedTtlTable(StoredDict):
     """A `Leases` field. Nobody can renew a lease in an outage, so its deadline moves afterwards.
 
     `_commands.state.ttl_pause` does that for the tables that have registered with it.
+
+    A lease is an item with a deadline. A table registers by putting its name into the replicated
+    store `ttl_pause.TABLES`.
     """
 
     def enter(self) -> None:

@@ -42,6 +42,7 @@ class InFlight:
         self._transaction.overlays = self._overlays
         for store_name in list(self._overlays):
             overlay = self._overlays[store_name]
+            # `changed_by` has the items that are still in flight. An overlay without any can go.
             if overlay.changed_by:
                 self._transaction.databases.enter(store_name)  # sets the store's clock
                 overlay.begin_batch()
@@ -79,14 +80,18 @@ class InFlight:
             for change in calls.popleft():
                 overlay = self._overlays[change.store_name]
                 if len(change.items) > thresholds.bulk_items_min + len(overlay.changed_by) // 2:
-                    return False  # adding the rest again is quicker
+                    # Retiring takes time for each item. This call has well over half of them, as
+                    # after `clear`, so adding the other calls to a new overlay is quicker.
+                    return False
                 overlay.retire(change.items, change.deadlines)
         return True
 
     def add(self, call: CallChanges) -> None:
         """Show a call's changes to the calls that follow it."""
         if call:
-            self._calls.append(call)  # first, so that `begin` notices if we are interrupted
+            # This comes first. If a time limit interrupts the loop, our list has a call that the
+            # pipeline's lacks, so `begin` rebuilds the half-updated overlays.
+            self._calls.append(call)
             for change in call:
                 overlay = self._transaction.overlay_of(change.store_name)
                 overlay.add(change.items, change.deadlines, change.removed)
@@ -95,7 +100,8 @@ class InFlight:
         """Hide the changes in flight again, and return how the batch depends on time.
 
         The result says whether its calls dealt with any deadline, and when the first item that they
-        saw alive expires, or 0. `overlay` explains why the log entry needs both.
+        saw alive expires, or 0. The log entry gets its timestamp only later. If other items are
+        alive by then, all nodes must skip it, and the batch runs again.
         """
         self._transaction.overlays = None
         is_timed = False

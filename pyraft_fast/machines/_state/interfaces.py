@@ -17,7 +17,10 @@ View_contra = TypeVar("View_contra", contravariant=True)
 
 
 class ChangeFeed(Protocol[View_contra]):
-    """The `Feed` of `_feed`, which keeps recent changes for its readers."""
+    """The `Feed` of `_feed`, which keeps recent changes for its readers.
+
+    It is told when a view's changes are stored, an item expires, or the whole state is replaced.
+    """
 
     def changed(self, view: View_contra) -> None: ...
     def expired(self, view: View_contra, name: str) -> None: ...
@@ -25,7 +28,11 @@ class ChangeFeed(Protocol[View_contra]):
 
 
 class UndoLog(Protocol[View_contra]):
-    """A `Savepoint` of `_classes`, which can undo a call through `self.other`."""
+    """A `Savepoint` of `_classes`, which can undo a call through `self.other`.
+
+    `note` saves an item before it is used, and `note_order` the order of a dict that is about to
+    lose a key. `is_read` is True if the called method is a read.
+    """
 
     is_read: bool
 
@@ -34,27 +41,41 @@ class UndoLog(Protocol[View_contra]):
 
 
 class IndexedChanges(Protocol):
-    """An `OwnChanges` of `_indexes`, by which a command's queries see its own changes."""
+    """An `OwnChanges` of `_indexes`, by which a command's queries see its own changes.
+
+    It is told of each mutable value that is fetched, and of each item that is set or removed.
+    """
 
     def note_fetch(self, name: str, value: Any) -> None: ...
     def note_change(self, name: str) -> None: ...
 
 
 class DefaultRequests(Protocol[View_contra]):
-    """The `DefaultWriter` of `_versions`, which stores the generated defaults that reads need."""
+    """The `DefaultWriter` of `_versions`, which stores the generated defaults that reads need.
+
+    A `name` of None requests them for all items.
+    """
 
     def request(self, view: View_contra, name: str | None) -> None: ...
 
 
 class EarlierDefaults(Protocol):
-    """A `FirstDefaults` of `_versions`, for fields whose default has changed."""
+    """A `FirstDefaults` of `_versions`, for fields whose default has changed.
+
+    Old items that lack such a field must keep its first default. `add` registers those defaults by
+    path, and `completed` returns a stored value with them filled in.
+    """
 
     def add(self, form: ValueType, defaults: dict[str, Any], /) -> None: ...
     def completed(self, form: ValueType, stored: Any) -> Any: ...
 
 
 class ItemConversion(Protocol):
-    """A `Conversion` of `_versions`, for a table with items of an earlier version's type."""
+    """A `Conversion` of `_versions`, for a table with items of an earlier version's type.
+
+    `current` returns an item's converted value from `spare`, if there is one. `written` discards
+    those of items that the new version has overwritten.
+    """
 
     spare: Store
 

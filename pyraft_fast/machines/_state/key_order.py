@@ -31,18 +31,22 @@ class KeyOrder:
         self._table = table
         self._serial = 0
         self._new: OrderedDict[str, int] = OrderedDict()  # with the serial at which each was added
-        # (serial when added, name) of new items removed again.
+        # The new items that were removed again, each with the serial at which it was added. A loop
+        # that began before the removal still needs them.
         self._lost: list[tuple[int, str]] = []
         self._gone: dict[str, int] = {}  # the stored names that have lost their position, and when
         # For each direction, an iterator over the stored names that starts at the first one left.
         self._stored: dict[bool, Iterator[str]] = {}
         self._stored_count: int | None = None
 
-        # Catch up with the changes that the command has made so far.
+        # Catch up with the command's changes so far. `changes` has encoded values, with None for a
+        # removal, and `removed` also has the items that were set again afterwards. `was_there`
+        # tells whether an item existed before the command.
         changes = table.changes
         for name in chain(table.removed, changes):
             if (name in table.removed or changes[name] is None) and table.was_there(name):
                 self._gone[name] = 0
+        # Mutable values are not encoded yet. They are in `held`, and in `set_names` if assigned.
         candidates = {**changes, **table.held} if table.set_names else changes
         for name in candidates:
             if name not in changes or changes[name] is not None:

@@ -50,7 +50,8 @@ class Overlay:
         self.items: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}
         self.changed_by: dict[str, object] = {}  # the last call that has changed each item
-        # Items that are new or lose their position, and the call.
+        # The items that are new or have lost their place in the order, each with the last such
+        # call.
         self.moved: dict[str, object] = {}
         self.appended: dict[str, None] = {}  # the moved items that exist, in their new order
 
@@ -89,6 +90,7 @@ class Overlay:
 
     def _note_deadline(self, deadline: int | None) -> None:
         if deadline is not None and (self.earliest_ms == 0 or deadline < self.earliest_ms):
+            # At least 1, since 0 means that there is no deadline.
             self.earliest_ms = max(deadline, 1)
 
     def has_due(self) -> bool:
@@ -102,6 +104,7 @@ class Overlay:
         moves to the end.
         """
         others = changes
+        # The bulk path does not update deadlines, so it serves only stores without any.
         if len(removed) >= thresholds.bulk_items_min and not (self.deadlines or self.ends):
             others = self._add_removals(changes, removed)
 

@@ -1,4 +1,7 @@
-"""A machine, as the code for its attributes sees it. `_classes` imports this package."""
+"""A machine, as the code for its attributes sees it. `_classes` imports this package.
+
+We therefore cannot import `Machine` or `Shape`, and declare the parts that we need as protocols.
+"""
 
 from __future__ import annotations
 

@@ -22,30 +22,56 @@ AnyView: TypeAlias = Any
 
 
 class MachineRules:
-    """The rules of one level. `_commands.state.rules` explains the flags.
+    """The rules of one level. Each flag's comment says what holds if it is True.
+
+    The *catalog* is the replicated record of each machine's version and types. A *timer* is a
+    stored call of a write, which runs at a set time.
 
     The methods give the answers of the newest level, which need no condition. A subclass in
     `_legacy` overrides them for earlier levels, and uses their arguments.
     """
 
     def __init__(self, level: int) -> None:
-        # One node runs a write, and the log carries its changes. Otherwise an old log is replayed.
+        # One node runs a write, and the log carries its changes. This is False only while an old
+        # log is replayed, whose writes every node runs.
         self.computes_writes = level >= LEVEL_MIN
+        # The call that fires a timer names the timer's write, and an operator can put it on hold.
         self.names_timers = level >= rules.NAMED_TIMERS
+        # A class may remove a field without a migration. The catalog remembers that its data stay.
         self.keeps_removed_fields = level >= rules.REMOVED_FIELDS
+        # The catalog has the parameters of the writes that timers may call, so that we can refuse a
+        # class that would misread a waiting timer.
         self.records_timer_calls = level >= rules.TIMER_CALLS
+        # A call from an older version of a class is refused if its enums had other numbers.
         self.refuses_renumbered_calls = level >= rules.RENUMBERED_CALLS
+        # An answer of type `int | bool` or Any tells True from 1.
         self.tells_true_in_unions = level >= rules.TRUE_IN_UNIONS
+        # A time is stored with its UTC offset, and pydantic checks its own constraints. A key such
+        # as a number of numpy counts as the equal Python value.
         self.has_exact_values = level >= rules.EXACT_VALUES
+        # Even in a write that every node runs, an index refuses a misleading query, such as a range
+        # of numbers that it sorts as text.
         self.has_exact_queries = level >= rules.EXACT_QUERIES
+        # A read that finds a generated default missing has its node store one through the log.
         self.stores_defaults_for_reads = level >= rules.DEFAULTS_FOR_READS
+        # A log entry that adds defaults to an item carries a hash of the old value, not a copy.
         self.hashes_fills = level >= rules.HASHED_FILLS
+        # Even in a write that every node runs, an index raises for a bound that it cannot apply,
+        # instead of ignoring that bound.
         self.refuses_unusable_bounds = level >= rules.UNUSABLE_BOUNDS
+        # Even in such a write, `Index.by_key` can select a range of keys.
         self.has_key_ranges = level >= rules.KEY_RANGES
+        # We encode records and containers ourselves, and leave only scalars like `Path` to
+        # pydantic.
         self.has_own_codecs = level >= rules.OWN_CODECS
+        # A table that a write has cleared is emptied at once, and not item by item.
         self.flushes_tables = level >= rules.FLUSHED_TABLES
+        # The catalog marks the machines from `ready` and the fields of timers, which a restore from
+        # a backup must adjust without the program.
         self.records_kinds = level >= rules.RECORDED_KINDS
+        # The catalog has the class's `drops`, which shows that all nodes want those data deleted.
         self.records_drops = level >= rules.RECORDED_DROPS
+        # The deadlines in `Leases` fields are extended while a migration refuses their renewals.
         self.extends_frozen_leases = level >= rules.FROZEN_LEASES
 
     def writer_of(self, form: ValueType) -> ValueType:
@@ -53,16 +79,20 @@ class MachineRules:
         return form
 
     def marks_container_ends(self, table: AnyView) -> bool:
-        """Whether a loop's list of a value's objects marks where each container ends.
+        """Whether the check for changes in a loop over a table marks the end of each container.
 
-        `_native._borrow` compares such lists to tell whether the loop's body has changed a value.
+        In `for order in self.orders.values()`, we avoid encoding each order again. Instead,
+        `_native._borrow` lists the objects inside it, and compares that list after the loop's body.
+        A container's elements are followed there by its reference count. Without a mark between
+        them, an element 2 can pass for a count of 2, so its removal may not be stored.
         """
         return True
 
     def counts_as_read(self, table: AnyView, value: object, is_get: bool) -> bool:
-        """Whether this lookup counts as reading the item, for the rule in `expiry`.
+        """Whether a `get` (with `is_get`) or a `setdefault` counts as reading the item.
 
-        The lookup is a `get` if `is_get` is set, and otherwise a `setdefault`.
+        A command that reads a number and then assigns one keeps the item's deadline, as in
+        `hits[ip] = hits.get(ip, 0) + 1`. An assignment without a read removes the deadline.
         """
         return True
 
@@ -71,9 +101,18 @@ class MachineRules:
         return None
 
     def awaits_default(self, view: AnyView, name: str | None) -> bool:
-        """Whether an item that lacks a generated default must wait. None stands for any item."""
+        """Whether a command gets TryAgain because an item lacks a generated default.
+
+        A `name` of None stands for any item. Earlier levels let the command go on if the default's
+        factory seems to give a constant.
+        """
         return True
 
     def refuses_gaps(self, arguments: Iterable[tuple[ValueType | None, object]]) -> bool:
-        """Whether a call is refused whose arguments lack a generated default."""
+        """Whether a call gets TryAgain if a record in its arguments lacks a generated default.
+
+        The sending node fills in such defaults, but one with an older class does not know the new
+        field. Each node that ran the call would then make up its own value. `arguments` has the
+        type and the encoded value of each argument.
+        """
         return True

@@ -8,6 +8,18 @@ tracking of changes to `StoreView`.
 A dict finds keys by equality, but a store finds names by their text. Much of `StoredDict` bridges
 that gap: `orders[7.0]` must find the item "7", and a new key must come back from its name
 unchanged.
+
+These fields of `StoreView` describe the running command:
+
+- `held` has its mutable values, of which it has assigned those in `set_names`.
+- `changes` has its encoded values, with None for a removal. `removed` also has the items that it
+  has set again afterwards.
+- `deadlines` has the deadlines that it has set, while `ends` has those in the store.
+- `updated` has the items that it has read. Assigning a number to one keeps its deadline, as in
+  `hits[ip] += 1`, whereas an assignment without a read removes it.
+
+If the command may block, `transaction.looks` collects the items that it has read, so that a change
+to one wakes it. There, `self.key` stands for the whole machine.
 """
 
 from __future__ import annotations
@@ -85,6 +97,7 @@ class StoredFields(StoreView):
         defaults: dict[str, Any],
     ) -> None:
         super().__init__(store_name, transaction)
+        # `forms` are the declared types. At old levels, `codecs` is replaced by their encodings.
         self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
         # The machine's attributes by their stored names, where the two differ.
@@ -132,6 +145,7 @@ class StoredFields(StoreView):
                 raise AttributeError(f"{self.store_name}.{name} has no value yet, and no default")
             form = self.codecs[name]
             value = form.fetch(default)
+            # Hold the copy, so that `self.tags.append(...)` on a default is stored too.
             if not form.is_fixed and not self.transaction.is_snapshot:
                 self.held[name] = value
         return value
@@ -170,7 +184,9 @@ class StoredDict(StoreView):
         is_respelled = is_respelled or names.traits.has_unsortable_sets
         self.spellings = Spellings(self) if is_respelled else None
 
-        self.is_iterated = self.has_read_items = False  # by the running command
+        # Whether the running command has begun a loop, and whether it has used `items()`. The
+        # latter counts as reading every item.
+        self.is_iterated = self.has_read_items = False
         self.resizes = 0  # changes when it gains or loses a key, or the command ends
         self.has_warned = False  # about a resize during a loop
         # The items with a deadline that the command has assigned, without saying if it stays.
@@ -203,13 +219,16 @@ class StoredDict(StoreView):
         # A key that cannot be decoded from its name would break every later loop over the table.
         if name == self._plain_name:
             return
+        # We check that only in the write pipeline, where one node decides for all.
         checks_round_trip = not self.names.is_simple and self.transaction.captured is not None
         if (checks_round_trip or self.names.has_limits) and not self.has(name):
             try:
                 key = self.key_of(name)
                 if self.names.has_limits:
                     is_legacy = not self.transaction.rules.has_exact_values
+                    # This encodes the key only to check its constraints.
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
+                # A key with several valid spellings, like a Decimal, may come back in another one.
                 has_one_name = (
                     self.spellings is None
                     or self.names.traits.has_changing_text
@@ -240,6 +259,7 @@ class StoredDict(StoreView):
 
         names = self.names
         if type(key) is not names.kind and self.transaction.rules.has_exact_values:
+            # Turn a number of numpy, or a subclass without data of its own, into the plain value.
             key = standard(key)
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(
@@ -608,7 +628,8 @@ class StoredDict(StoreView):
             return True
         if self.own_changes is not None or self.transaction.savepoint is not None:
             return True
-        return self.overlay is None  # the write may be one of an old level
+        # Without an overlay, every node runs this write, and must act as earlier releases do.
+        return self.overlay is None
 
     def copy(self) -> dict[Any, Any]:
         """A dict with the same items."""

@@ -57,7 +57,7 @@ NO_NAMES: Final[frozenset[str]] = frozenset()
 class TooManyItems(BaseException):
     """Stops a `migrate` that walks a table too large for one log entry.
 
-    Like the next two signals, it must get past the program's `except Exception`.
+    Like the next two exceptions, it must get past the program's `except Exception`.
     """
 
 
@@ -108,6 +108,7 @@ class MachineTransaction:
     ) -> None:
         self.store = store  # database 0 of the node
         self.databases = store.databases
+        # It knows which callers are blocked on keys, and whether a log entry is being applied.
         self.tracker = store.tracker
 
         # The level at which the last command began, and its rules.
@@ -115,6 +116,7 @@ class MachineTransaction:
         self.rules = rules_of(self.level)
         self._rules_of = rules_of
         self._on_level = on_level  # called before the first command at another level
+        # A digest of what writes have done, which nodes compare to notice that they have diverged.
         self.outcome = store.outcome
 
         self.command = ""
@@ -150,7 +152,8 @@ class MachineTransaction:
         self.unknown = UnknownFields()
         self.has_unknown = False  # whether the running write has met any
         self.fetched: list[Any] = []
-        self.keeps_fetched = True  # see `Migration.compute_large`
+        # A large `migrate` turns this off to save memory, and starts over if it meets such a field.
+        self.keeps_fetched = True
         self.fetching = noting()  # gets the decoder's findings about the last value
 
         self.default_writer: DefaultRequests[StoreView] | None = None  # while the node serves
@@ -166,7 +169,7 @@ class MachineTransaction:
 
     @property
     def notes(self) -> object:
-        """The released name of `tracker`."""
+        """An alias of `tracker`, which earlier releases offered."""
         return self.tracker
 
     def adopt_decimals(self) -> None:
@@ -257,9 +260,11 @@ class MachineTransaction:
             return
 
         # This write has bypassed the pipeline, so the results in flight rest on a stale state.
+        # `outdate` makes all nodes skip them.
         outdate(self.store)
         for view in self.parts:
             if view.changes or view.deadlines:
+                # `change` also adds this store's changes to the digest that nodes compare.
                 if databases.is_digesting:
                     databases.change(view.store_name, self.command, view.put)
                 else:
@@ -300,7 +305,7 @@ class MachineTransaction:
         return error
 
     def stop_migrate(self, signal: BaseException) -> None:
-        """Raise a signal like TooManyItems, and note it, since a bare `except` may swallow it."""
+        """Raise an exception like TooManyItems, and save it in case a bare `except` swallows it."""
         self.migrate_signal = signal
         raise signal
 
@@ -359,7 +364,8 @@ class StoreView:
         self.changes: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
         self.removed: set[str] = set()  # if they are set again, they move to the end
-        self.updated: set[str] = set()  # the items that it has read, for the rule in `expiry`
+        # The items that it has read. Assigning a number to one of them keeps its deadline.
+        self.updated: set[str] = set()
 
         self.views = transaction.views.setdefault(store_name, [])
         self.conversion: ItemConversion | None = None  # while some items have an earlier type
@@ -499,6 +505,8 @@ class StoreView:
 
         if notes.lacks_generated and self.is_incomplete and form.has_generated:
             savepoint = self.transaction.savepoint
+            # Only a write in the pipeline stores the default that it has made up, and only for a
+            # value that it holds. A read that it calls through `self.other` stores nothing.
             is_inner_read = savepoint is not None and savepoint.is_read
             stores_default = self.overlay is not None and not form.is_fixed and not is_inner_read
             if not stores_default:
@@ -506,7 +514,8 @@ class StoreView:
 
         if self.overlay is not None:
             if notes.has_unknown or (self.transaction.has_unknown and form.has_records):
-                # Decoding it again spares all other writes the bookkeeping.
+                # Decode it again, now recording which object has which unknown fields. Doing that
+                # the first time would slow down all the writes that meet none.
                 value = self.transaction.track_unknown().fetch(
                     (self.store_name, name), form, stored
                 )
@@ -517,7 +526,9 @@ class StoreView:
             self.held[name] = value
             if self.own_changes is not None:
                 self.own_changes.note_fetch(name, value)
-                if notes.lacks_generated:  # the index has made up another default
+                # The index has decoded the item by itself and got another default, so the command's
+                # queries must place it anew.
+                if notes.lacks_generated:
                     self.own_changes.note_change(name)
         return value
 
@@ -674,8 +685,9 @@ class StoreView:
             if type(old) is bytes and len(old) < len(stored):
                 self.warn_growing(name, value)
 
-        # The command may have seen a fallback in place of a newer enum member. Unless it has
-        # changed that field, the stored member must stay.
+        # An enum's `_missing_` may have given the command a fallback for a member of a newer
+        # release. Unless the command has changed that field, the stored member must stay.
+        # `rewritten` shows how the value would be encoded if it had changed nothing.
         if form.has_fallbacks and before is not None and form.is_misread(before):
             before = self._without_dropped(form, before)
             return form.with_misread(stored, before, rewritten(form, before))
@@ -751,6 +763,7 @@ class StoreView:
         """
         transaction = self.transaction
         flushes = transaction.rules.flushes_tables
+        # `asked` tells whether any caller is blocked.
         if not flushes or transaction.feed is not None or asked(transaction.tracker):
             self.removed.update(self.data)  # so that `take` reports each of them
             self.changes.update(dict.fromkeys(filterfalse(kept.__contains__, self.data)))
@@ -801,6 +814,7 @@ class StoreView:
         """Tell views, the change feed and blocked callers about the changes."""
         for derived in self.views:
             derived.update(self.changes)
+        # The feed's readers need the items' types, which a bare `StoreView` does not know.
         has_class = type(self) is not StoreView
         if has_class and self.transaction.feed is not None:
             self.transaction.feed.changed(self)

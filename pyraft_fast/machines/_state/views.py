@@ -88,6 +88,7 @@ class View:
         # From now on `update` applies changes at once, so `missed` can only shrink.
         self._missed = None
         while missed:
+            # These steps take a quarter as many items as those of the build, but at least one.
             count = min(len(missed), thresholds.index_step_items // 4 + 1)
             self._refresh([missed.pop() for _ in range(count)])
             yield
@@ -101,6 +102,7 @@ class View:
         collects = gc.isenabled()
         gc.disable()  # or full collections would take a third of the time
         try:
+            # A step yields None, so True means that the generator is exhausted.
             if self._steps is not None and next(self._steps, True):
                 self._end_steps()
         except BaseException:  # the generator has ended, and the next command starts over
@@ -125,6 +127,8 @@ class View:
         runs background jobs which will finish it.
         """
         table = self.table
+        # In `migrate`, using a view counts as a loop over the table. This raises if the table is
+        # too large for that, and the migration then runs in a child process.
         table.check_size()
         if not self._is_started or self._steps is not None:
             if table.transaction.in_direct_read():  # where a signal handler could interrupt a step
@@ -152,7 +156,8 @@ class Spellings(View):
         self._names: dict[str, tuple[str, ...]] = {}
         self.asked: dict[str, set[str]] = {}
         self._in_flight: dict[str, set[str]] = {}
-        self._unseen: set[str] | None = None  # see `Overlay.subscribe`
+        # The overlay adds the names of changed items to this set, until we lag too far behind.
+        self._unseen: set[str] | None = None
         self._has_warned = False
 
     def _clear(self) -> None:
@@ -211,7 +216,9 @@ class Spellings(View):
         table = self.table
         canonical = table.names.canonical(key)
         self._complete()
-        if table.transaction.looks is not None:  # the item may arrive in any spelling
+        # A command that may block lists in `looks` what should wake it. The item may arrive in any
+        # spelling, so we add `table.key`, which stands for any change to the machine.
+        if table.transaction.looks is not None:
             table.transaction.looks.append(table.key)
 
         asked = self.asked.setdefault(canonical, {canonical})
@@ -219,4 +226,5 @@ class Spellings(View):
         if table.overlay is not None and table.overlay.items:
             self._follow(table.overlay)
             asked.update(self._in_flight.get(canonical, ()))
+        # If several spellings exist, `min` makes every node choose the same one.
         return min(filter(table.has, asked.union(self._names.get(canonical, ()))), default=name)

@@ -47,13 +47,45 @@ Terms
   announced it, and *recorded* once the catalog describes it.
 - A *table* is a dict of a machine, and has its own store, with a name such as "shop.orders". The
   other fields are *single values*, and share one store. An item's *name* is its key as stored.
-- A `Shape` is a parsed class, whose `steps` are its `@converts` functions. A `form` is a
-  `ValueType`, which decodes stored values with `fetch` and encodes them with `keep`.
+- A *step* is a log entry that changes the catalog. But `shape.steps` and `plan.steps` hold the
+  *converters*, by field. Each has a `function`, the `source` field, and that field's `old` type.
+- A `Shape` is a parsed class, and `shape.kind` is the class itself. Fields go by their stored
+  names, and `shape.attribute` gives their names in the program.
+- A `form` is a `ValueType`, which decodes stored values with `fetch` and encodes them with `keep`.
+  Its `traits` are facts about the type. Its `codec` can `lower` a value to plain lists and dicts.
 - A *path* names a part of the state, as in "orders[].price".
 - *Labels* say what stored data stand for, such as the 2 for the enum member PAID.
 - A *loss* is a message that says why a class would lose or misread stored data.
 - A *generated default* comes from a factory such as `uuid4`, so nobody may see it until it is
   stored.
 - The *level* is the cluster's agreement on which behaviour of pyraft-fast itself applies. It has
-  nothing to do with the versions of a program's machines.
+  nothing to do with the versions of a program's machines. Level 9 came with "release 0.9" of
+  pyraft-fast, and so on. *Old logs* are from below level 5, where every node ran each migration.
+- *Former* has two uses. `CatalogEntry.former` and `Lineage.is_former` concern the program's earlier
+  classes. Elsewhere it means a class as pyraft-fast 0.8 describes it (`description`).
+- A *timer* is a stored call of a write, which runs at a set time. Timers are kept in tables.
+- A *ready-made* machine is one that pyraft-fast ships, such as `Locks`.
+- The *feed* reports changes to programs that follow a machine with `node.changes`.
+
+The program's declarations
+--------------------------
+- `earlier=[V1]` names the machine's older classes, which serve until the switch.
+- `@converts("orders")` marks a converter, which turns each old value of that field into a new one.
+  The method `migrate` runs once after the converters, and may change any field.
+- `drops=[...]` names fields whose data are to be deleted. A field that is only *removed* from its
+  class keeps its data. In a record, they stay as an *unknown field*, which writes preserve.
+- `Stored(name="title")` gives a field's stored name, and so declares a rename. With the field's own
+  name, it declares that the field is new. `stated` maps such names to their attributes.
+- `since=1` promises that a command has meant the same since version 1, so it `serves` callers of
+  that version.
+
+Objects from other packages
+---------------------------
+- `databases.enter(name)` returns a store, whose `number` is that name. The store MACHINES is the
+  catalog. `databases.change` also adds a change to the digests that nodes compare.
+- `machine._work` is the node's transaction, and `machine._fields` the view of the single values.
+  These include the hidden field VERSION. `get_untracked` is a plain lookup in a store's `data`.
+- `table.views` and `transaction.views` hold indexes and other derived data, not commands' views.
+- `noting()` returns an object in which `fetch` notes its findings, such as `lacks_default`.
+- `Interrupted` stops the program's code at a time limit, so we must let it pass.
 """

@@ -32,6 +32,7 @@ def warnings(lineage: Lineage) -> Iterator[str]:
             f"{name}.migrate never runs, because its class has version 1; give it a higher one, or "
             "fill a new machine from the `migrate` of another"
         )
+    # `lineage.next` is the class that a pending migration leads to, or None.
     if lineage.next and newest.repeats_migrate:
         yield (
             f"{name} inherits `migrate` through a mixin, so it runs again for version "
@@ -55,7 +56,7 @@ def warnings(lineage: Lineage) -> Iterator[str]:
 
 
 def _left_behind(lineage: Lineage) -> list[str]:
-    """The machine's own fields that have data, but no declaration."""
+    """The top-level fields that were removed from the class, but whose data stay."""
     whole_fields = [path for path in lineage.entry.removed if "." not in path]
     return [field for field in whole_fields if field not in lineage.newest.schema]
 
@@ -98,6 +99,8 @@ def misread_calls(lineage: Lineage) -> Iterator[str]:
 def unconverted(release: Release) -> Iterator[str]:
     """Warnings about fields without a converter that hold the same class as a converted one."""
     shape, forms = release.shape, release.shape.value_forms
+    # `classes` lists the record classes in a type, with the outermost first. If `Order.price` now
+    # means cents in `orders`, it probably does so in `archive` too.
     converted = {
         form.classes[0]: field
         for field, form in forms.items()
@@ -120,12 +123,14 @@ def with_remedy(loss: str, release: Release, field: str, stored: Type) -> str:
     recognise by its words, and only add to.
     """
     attribute = release.shape.attribute(field)
-    # Advising only a rename would turn a stored 2 in `minutes` into 2 `seconds`.
+    # RENAMED begins the advice to declare a rename. If `minutes` has become `seconds`, that alone
+    # would turn 2 minutes into 2 seconds. So we suggest a converter first.
     if field in release.schema and RENAMED in loss:
         convert = f"If its unit or meaning has changed, write a @converts({attribute!r})."
         return loss.replace(RENAMED, f"{convert} {RENAMED}")
     if "Stored(missing=" in loss:
         return f"{loss}, or compute it with a @converts({attribute!r})"
+    # These already say what to do: add an annotation, or declare an enum member again.
     if "Stored(" in loss or REDECLARE in loss:
         return loss
 

@@ -8,6 +8,9 @@ although the stored data do not, and that must not make us refuse a release. The
 - A large type describes each class once, with a part such as "#3", and has "=3" wherever else it is
   used. A new field may change both the numbers and the place of the definition. `aligned` follows
   the references in both types, and returns two trees without any.
+
+An *alternative* is a member of a union, or the only type if there is no union. Its *parts* are the
+types inside it. So `list[str] | None` is {"list": {"[]": {"str": {}}}, "None": {}}.
 """
 
 from __future__ import annotations
@@ -47,6 +50,8 @@ def in_terms_of(old: Type, new: Type) -> Type:
             and name not in new
             and f"{kind} {respelled(tag)}" in new.keys() - old.keys()
         ):
+            # A union whose alternatives look alike when stored tags each with its type's name.
+            # Python 3.14 has renamed "UnionType" to "Union", and `respelled` swaps these two.
             found[f"{kind} {respelled(tag)}"] = parts
         else:
             found[name] = parts
@@ -66,9 +71,12 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
     roots = _renamed(old), _renamed(new)
     seen = set()
     serials = count()  # break ties in the heap, which cannot compare dicts
+    # Each item has the length of a path, the path, a serial, and the two types at that path.
     pending = [(0, "", next(serials), *roots)]
     while pending:
         _, path, _, stored, declared = heapq.heappop(pending)
+        # Translate the names in place, since `stored` is already part of the result. An alternative
+        # that keeps its name keeps its own parts too.
         renamed = in_terms_of(stored, declared)
         for name in stored.keys() - renamed.keys():
             del stored[name]
@@ -105,6 +113,7 @@ class Graph:
     """Resolves the references in the description of a type."""
 
     def __init__(self, described: Type) -> None:
+        # True if the description has any "#3" or "=3".
         self.has_numbers = False
         self._numbered: dict[str, Type] = {}
         self._enclosing: dict[int, Type | None] = {}  # by the id of the reference's empty parts

@@ -28,24 +28,31 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     It is stored as JSON that other releases read too, so its fields must keep their names.
     """
 
+    # The version of the state, or 0 if none is recorded yet.
     version: int = 0
     schema: Schema = {}
     serial: int = 0  # counts changes; a step takes effect only at the serial it was made for
 
-    # The tables whose converted values are not all in place, with their progress up to 2**32.
+    # The tables whose converted values are not all in place. Each has the fraction that is done,
+    # scaled so that 2**32 means all.
     converting: dict[str, int] = {}
     is_frozen: bool = False  # writes are refused while the leader runs `migrate`
     spare: list[str] = []  # the names of the stores whose spare store is in use
-    needs: dict[str, int] = {}  # the versions of other machines that this version came with
+    # The versions above 1 that the program's other machines had in the release that migrated this
+    # one. They are minimums: a call through `self.other` waits until its target has come that far.
+    needs: dict[str, int] = {}
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the last step failed
 
-    labels: dict[str, Labels] = {}  # the meanings of stored enum values and names, by field
+    # How enum members and renamed attributes are stored, by field, by path within it, and by their
+    # name in the program: {"orders": {"[].state": {"PAID": "2"}}}.
+    labels: dict[str, Labels] = {}
     defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
     complete: list[str] = []  # the fields whose values are known to have every default stored
     # For the fields that are not complete yet: the defaults that their records get, by path.
     first_defaults: dict[str, dict[str, bytes]] = {}
-    # The new values of `converting` wait in spare stores. In old logs, each node converts instead.
+    # True if the leader has computed the new values of `converting`, which wait in spare stores.
+    # With False, the migration is from an old log, and each node runs the converters itself.
     is_computed: bool = False
 
     # The checksums of this version's earlier schemas. Deploying one of those is a rollback.
@@ -53,15 +60,26 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
     drops: list[str] = []  # the paths in the `drops` of the recorded class
     dropped: list[str] = []  # the paths in `drops` whose data have been deleted
-    withdrawn: dict[str, Labels] = {}  # rolled-back enum members, by field or by "command()"
+    # Numbered enum members that a rollback has taken away. If REFUNDED = 4 is gone, orders may
+    # still hold a 4, so a class that gives 4 to another member is refused. The key is a field, or
+    # "command()" for the arguments of timers.
+    withdrawn: dict[str, Labels] = {}
     # The labels of each command's arguments, on which waiting timers and older callers rely.
     calls: dict[str, Labels] = {}
-    # By field and path: whether a text has been a plain `str` in every class of this version. The
-    # schema does not tell `str` from a type like `HttpUrl`, which rewrites the text that it reads.
+    # For each string, by field and path: True if every class of this version has declared it as a
+    # plain `str`. A class that then declares a type like `HttpUrl` is refused, since that would
+    # rewrite the stored strings. The schema cannot show this, because it calls both types "str".
     texts: dict[str, dict[str, bool]] = {}
-    secrets: list[str] = []  # for `log` to hide: fields, and parameters as in "desk.login 2"
-    has_own_codecs: bool = False  # it was recorded at level 9 or later; see `description`
-    kinds: Kinds | None = None  # which ready-made machine it is, and its fields of timers
+    # The arguments that the tool `pyraft-fast log` hides when it prints the Raft log. Each is the
+    # name of a record's field, or is like "desk.login 2" for that command's second argument.
+    secrets: list[str] = []
+    # True if `schema` and `labels` describe types as we do from level 9 on. False if they are as in
+    # release 0.8, which left more types to pydantic and could not look inside those. A class must
+    # be described in the same way before it is compared with this entry.
+    has_own_codecs: bool = False
+    # The ready-made class that the machine derives from, and the fields that hold timers. A restore
+    # from a backup must adjust both, and runs without the program. None below level 10.
+    kinds: Kinds | None = None
 
     def has(self, kind: Problem) -> bool:
         """Whether its problem is of this kind."""
@@ -69,15 +87,17 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def schema_with_removed(self) -> Schema:
-        """The schema, and the machine's own fields that have only been left behind."""
+        """The schema, plus the top-level fields that were removed without dropping their data."""
         return {name: kind for name, kind in self.removed.items() if "." not in name} | self.schema
 
     def withdrawn_from(self, field: str) -> Labels:
         """Return the rolled-back enum members that a field's data may still hold.
 
-        Those count whose place is still declared, or lies in a removed field whose data stay.
+        A member at "[].state" counts if that path still has labels. It also counts if the path is,
+        or lies within, a removed field whose data stay. All others are left out.
         """
         declared = self.labels.get(field, {})
+        # The final "." or "[" keeps a removed "orders[].state" from matching "orders[].statement".
         removed_prefixes = tuple(f"{_bare(path)}{end}" for path in self.removed for end in ".[")
         return {
             path: names
@@ -95,10 +115,12 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def _bare(path: str) -> str:
-    """Strip a path of union classes and record positions: "[](Dog).breed" gives "[].breed".
+    """Return a path without the parts that labels and schemas spell differently.
 
-    Labels and schemas spell a path differently in just these, so the results can be compared.
+    Only a label names the class in a union, as in "[](Dog).breed". Only a schema has the position
+    of a NamedTuple's field, as in ".at[0].x". These become "[].breed" and ".at.x".
     """
+    # ".keys()" stands for a dict's keys in both spellings, so its parentheses stay.
     without_classes = re.sub(r"(?<!keys)\(.*?\)", "", path)
     return re.sub(r"(\[\d+\])+(?=\.)", "", without_classes)
 
@@ -114,12 +136,13 @@ def checksum(value: Any) -> int:
 
 
 def entry_of(databases: Databases[Store], machine: str) -> CatalogEntry:
-    """The entry of a machine."""
+    """Return a machine's entry, or an empty one with version 0 if the catalog has none."""
     return decode(databases.enter(MACHINES).data.get(machine))
 
 
 def stores_of(databases: Databases[Store], machine: str) -> list[Store]:
     """The stores with a machine's fields and tables, whichever class wrote them."""
+    # An "@" marks an internal store, such as "shop.orders@spare".
     store_names = [
         store_name for store_name in databases.store_names_of(machine) if "@" not in store_name
     ]
@@ -128,15 +151,19 @@ def stores_of(databases: Databases[Store], machine: str) -> list[Store]:
 
 def stored_version(databases: Databases[Store], machine: str) -> int:
     """The version of a machine's state, with or without an entry; 0 if it has no state yet."""
+    # A machine may take writes before the leader has recorded it. If its class states a version,
+    # those writes put it into the hidden field VERSION. A class that states none has version 1.
     stated = entry_of(databases, machine).version or databases.enter(machine).data.get(VERSION)
     return stated or int(any(store.data for store in stores_of(databases, machine)))
 
 
 def removed_with_data(databases: Databases[Store], machine: str) -> list[str]:
     """The paths of the removed fields that may still have data, such as "users[].phone"."""
+    # A named store's `number` is its name, such as "shop.users".
     filled = {store.number for store in stores_of(databases, machine) if store.data}
     paths = []
     for path in sorted(entry_of(databases, machine).removed):
+        # We check only whether the top-level field, such as "users", has any data.
         field = re.split(r"[.[]", path)[0]
         if f"{machine}.{field}" in filled or field in databases.enter(machine).data:
             paths.append(path)

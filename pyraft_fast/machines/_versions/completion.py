@@ -58,6 +58,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
     """
     items: list[Any] = []
     size = 0
+    # Below level 7, nodes expect the whole old value.
     is_hashed = view.transaction.current_rules().hashes_fills
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
@@ -82,18 +83,25 @@ def completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> 
 
 
 def _complete(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
+    """Return a stored value with its defaults and, unless `is_urgent`, without dropped fields."""
+    # `writer_of` gives the encoding that all nodes can read at this level.
     form = view.transaction.current_rules().writer_of(view.form_of(name))
     notes = noting()
+    # If a later release has changed "EUR" to "USD", old accounts must still get the first default.
     completed = view.with_first_defaults(name, stored)
     form.fetch(completed, notes)
     if is_urgent and not notes.lacks_generated:
         return stored
 
-    # With a fallback in place of a newer enum member, encoding the value would lose that member.
+    # An enum's `_missing_` may have supplied a fallback for a member of a newer release. Encoding
+    # the value would then lose that member. Otherwise `rewritten` decodes and encodes it, which
+    # adds the defaults. We use the result only if it can be read back.
     if notes.lacks_default and not notes.has_fallback:
         with_defaults = rewritten(form, completed)
         if form.can_fetch(with_defaults):
             completed = with_defaults
+    # A dropped field shows up as unknown, except in an open model: one that allows extra fields.
     if (notes.has_unknown or form.has_open_models) and not is_urgent:
         completed = without_dropped(form, completed)
+    # The records in a timer's arguments get their defaults from the types of the write it calls.
     return view.completed(completed) if isinstance(view, TimerTable) else completed

@@ -44,7 +44,9 @@ class Converter(Conversion):
     methods of a `View`. A small table is converted all at once, in `begin_switch`.
     """
 
-    table = None  # so no table takes us for an index of its own, to start or check
+    # An index names its table here, and that table then builds it and has it check writes. We need
+    # neither.
+    table = None
 
     def __init__(self, table: StoredDict, convert: Convert, source: str) -> None:
         super().__init__(table)
@@ -52,7 +54,8 @@ class Converter(Conversion):
         self._source = source
         self._transaction = table.transaction
         self._old = table.transaction.databases.enter(source).data
-        self._todo: list[str] | None = None  # None until it follows the table
+        # The names that have not been converted once yet. None until `follow` is called.
+        self._todo: list[str] | None = None
         self.dirty: dict[str, None] = {}  # written since their value was sent
         self.values: dict[str, Any] = {}  # converted values that travel with the switch itself
 
@@ -81,7 +84,7 @@ class Converter(Conversion):
         return len(self._old if self._todo is None else self._todo) + len(self.dirty)
 
     def take(self) -> tuple[str, Any]:
-        """The name and new value of the next item, which is None if it is gone."""
+        """Convert the next item, and return its name and new value. A removed item has None."""
         name = self._todo.pop() if self._todo else self.dirty.popitem()[0]
         self.dirty.pop(name, None)
         stored = get_untracked(self._old, name)
@@ -101,6 +104,7 @@ class Converter(Conversion):
         if self._todo is not None:  # the value was sent ahead, into the spare store
             return super().current(name, stored)
         value = self._convert(name, stored)
+        # A converter may give another result each time, so keep the one that `migrate` has seen.
         if self._transaction.is_open:
             self.values[name] = value
         return value

@@ -39,7 +39,7 @@ from pyraft_fast.machines._versions.release import Release
 def converted(
     step: FieldMigration, form: ValueType, stored: Any, store_name: str, name: str
 ) -> Any:
-    """The stored form of an old value after its conversion. Raises CommandError."""
+    """Convert the stored value of the item `name`, and encode it as `form`. Raises CommandError."""
     try:
         notes = noting()
         new = form.keep(step.function(step.old.fetch(stored, notes)), None, has_limits=True)
@@ -63,6 +63,8 @@ def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) 
     `step.kept` has the names of the new type's fields.
     """
     before = decode(stored)
+    # For each stored record: the fields that the old class lacks and the new one declares, except
+    # those that `drops` names.
     unseen = {}
     for record in records_in(step.old.codec, before, step.old.fetch(stored)):
         kept = step.kept - record.undeclared_at(drops)
@@ -106,9 +108,11 @@ def _keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any
         new = step.function(old)
         after = {*_members_in(form.root.lower(new, ENCODE))}
 
+        # Only the members of int and str enums can pass for their bare values.
         old_members = [kind[name] for kind, name in before if issubclass(kind, int | str)]
         for cls, name in after:
             for was in old_members:
+                # `cls[...].name` resolves a name that has become an alias of another member.
                 is_lost = was.name in cls.__members__ and (cls, cls[was.name].name) not in after
                 if is_lost and was.value == cls[name].value:
                     raise TypeError(
@@ -144,6 +148,7 @@ def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
 
 def guarded_step(release: Release, field: str, stored: CatalogEntry) -> FieldMigration:
     """The converter of a field, with checks for the mistakes that would lose data in silence."""
+    # `written_shape` has the encodings of the cluster's present level.
     step = release.written_shape.steps[field]
     table = release.tables.get(field)
     decimals = release.machine._work.decimals
@@ -153,6 +158,7 @@ def guarded_step(release: Release, field: str, stored: CatalogEntry) -> FieldMig
 
     form = release.part_of(field).form_of(field)
     function = _keeping_names(step, form)
+    # If the return annotation is a record, None can only be a mistake.
     if step.returns_record:
         function = _returning(function)
     kept = frozenset(form.traits.field_names)

@@ -17,10 +17,13 @@ from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._versions.catalog import stored_version
 from pyraft_fast.machines._versions.completion import is_unchanged, pages
 
-DEFAULTS_STEP: Final = "defaults"  # in place of a serial, its entry has the machine's version
+# Other steps name the catalog entry's serial number, so only one of two concurrent steps takes
+# effect. This one must not compete with the leader's, so it names the machine's version instead.
+DEFAULTS_STEP: Final = "defaults"
 POLL_SECONDS: Final = 0.002
 LOST_SECONDS: Final = 2.0  # after which a proposed entry counts as lost
-ITEMS_PER_ENTRY: Final = 100  # that a pass over a whole store fills for the cost of one entry
+# We assume that one more log entry costs as much as this many items in a pass over a whole store.
+ITEMS_PER_ENTRY: Final = 100
 
 
 class DefaultWriter:
@@ -32,6 +35,7 @@ class DefaultWriter:
     def __init__(self, cluster: MigrationHost) -> None:
         self._cluster = cluster
         # These are keyed by the `id` of a view, since a table is unhashable like any dict.
+        # The first has the names for a job that is scheduled, but has not begun.
         self._requests: dict[int, set[str]] = {}
         self._passes: set[int] = set()  # the stores for which a full pass is running
         self._entries: Counter[int] = Counter()  # the jobs for single items since the last pass
@@ -49,6 +53,7 @@ class DefaultWriter:
 
             # A read stops at its first incomplete item, so one that needs 10,000 would take as many
             # entries in a row. Once single items have cost as much as a full pass, we do that.
+            # The `1 +` keeps the very first request from starting a pass over a small store.
             if self._entries[id(view)] > 1 + len(view.data) // ITEMS_PER_ENTRY:
                 self._request_all(view)
         self._requests[id(view)].add(name)
@@ -85,6 +90,7 @@ class DefaultWriter:
 
         loop, machine = self._cluster.loop, view.store_name.partition(".")[0]
         version = stored_version(view.transaction.databases, machine)
+        # `is_urgent` selects only the items that lack a generated default.
         for _, store_name, items in pages(view, names, is_urgent=True):
             if items:
                 self._cluster.propose([MIGRATE, machine, version, DEFAULTS_STEP, store_name, items])
@@ -97,6 +103,9 @@ class DefaultWriter:
 
 
 def _is_awaited(view: StoreView, items: list[Any]) -> bool:
-    """Whether an item of a page still has its old value."""
+    """Whether an item of a page still has its old value.
+
+    If so, the page has yet to be applied. `items` is a flat list of (name, old value, new value).
+    """
     pairs = zip(items[::3], items[1::3], strict=True)
     return any(is_unchanged(view.data.get(name), old) for name, old in pairs)

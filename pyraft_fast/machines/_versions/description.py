@@ -44,12 +44,16 @@ class Description:
         Usually that is `path` itself. But in a very large type, a record has only its shortest
         path, or *home* (`_values.places`), which a release may change. If there are several
         candidates, we prefer those that are in `removed` already.
+
+        For example, "shop.customer.phone" becomes "shop.boss.phone" if a new field `boss` has the
+        same class as `customer`. `removed` has the paths of all removed fields.
         """
         field = re.split(r"[.[]", path)[0]
         form = self.shape.value_forms.get(field)
         if form is None or self.is_former or path == field or not homes_in(form.codec):
             return [path]
 
+        # `spellings_of` follows a path within one value, so we cut off "orders[]" or "revenue".
         start = field + "[]" * (field in self.shape.tables)
         found = [start + inner for inner in spellings_of(form.codec, path[len(start) :])]
         return [proper for proper in found if proper in removed] or found or [path]
@@ -77,7 +81,7 @@ class Description:
 
     @cached_property
     def texts(self) -> dict[str, dict[str, bool]]:
-        """For each text, by field and path: whether its type reads it without rewriting it."""
+        """For each string, by field and path: False if its type may rewrite it, like `HttpUrl`."""
         return {
             name: texts_in(form.codec, self.is_former)
             for name, form in self.shape.value_forms.items()
@@ -97,6 +101,8 @@ class Description:
                     parameter.name: f"argument {at}"
                     for at, parameter in enumerate(method.parameters, 1)
                 }
+                # The empty path has the positions, so that swapped parameters are noticed. The
+                # others are worded for messages, as in {": argument 1": {"PAID": "2"}}.
                 calls[name] = {"": places}
                 for at, form in enumerate(method.forms, 1):
                     calls[name] |= labels(

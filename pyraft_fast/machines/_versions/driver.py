@@ -10,6 +10,18 @@ version follows it, after a rehearsal of the whole release.
 
 Jobs run in the serving thread, between commands. So they are generators, which yield the seconds
 that they want to wait. TryAgain ends a job that another step has overtaken.
+
+The steps that jobs submit are methods in `steps`:
+
+- "note" replaces the catalog entry.
+- "fill" stores values with their defaults, and "filled" records that a field is done.
+- "load" adds new values to a spare store, "move" puts them into their table, and "discard" deletes
+  a spare store's leftovers.
+- "switched" is the switch of a machine that takes writes, and "replace" that of a *frozen* one,
+  which refuses them.
+
+"switched" is proposed under the name COMPUTED_STEP, so that the write pipeline runs `migrate` for
+it. All others go straight into the log, under MIGRATE.
 """
 
 from __future__ import annotations
@@ -51,7 +63,9 @@ RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt t
 ITEMS_MAX: Final = 4000  # converted items that one entry moves into place
 CHUNK_BYTES: Final = 128 * KIB  # of the new values in one entry
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
-REHEARSED, CONVERTED, PREPARED = 1, 2, 3  # how far a migration has come
+# How far a migration has come: its trial run has passed, its converted values have been sent ahead,
+# or only the switch is left.
+REHEARSED, CONVERTED, PREPARED = 1, 2, 3
 
 
 def _no_job() -> Iterable[float]:
@@ -118,7 +132,10 @@ class MigrationDriver:
                 self._timer = self._cluster.loop.call_later(seconds, self._resume)
 
     def is_shared(self, release: Release) -> bool:
-        """Whether all nodes have announced this very class."""
+        """Whether all nodes have announced this very class.
+
+        An *offer* is such an announcement, and `code` is a fingerprint of the schema and migration.
+        """
         nodes = self._cluster.machine_offers().values()
         offers = [node.get(self._lineage.name, {}).get(release.version) for node in nodes]
         return all(offer is not None and offer.code == release.code for offer in offers)
@@ -128,7 +145,9 @@ class MigrationDriver:
         lineage = self._lineage
         loop = self._cluster.loop
         while (job := self._due()) is not None:
-            if is_program_outdated():  # `dev` is about to reload an edited program
+            # The tool `pyraft-fast dev` is about to reload an edited program, whose old code must
+            # not migrate anything now.
+            if is_program_outdated():
                 return
             began = loop.time()
             self._serial = lineage.entry.serial
@@ -174,7 +193,9 @@ class MigrationDriver:
             return self._submit(MIGRATE, "discard")
         if entry.converting and entry.is_computed:
             return self._submit(MIGRATE, "move", min(entry.converting), ITEMS_MAX)
-        if release is not None and lineage.awaited():  # another's `migrate` may fill this one
+        # This machine is new, and another's `migrate` may yet fill it. Recording it now would let
+        # it serve while it is still empty.
+        if release is not None and lineage.awaited():
             return None
 
         # The catalog changes only for a class that fits the data, and that all nodes have.
@@ -184,6 +205,7 @@ class MigrationDriver:
         shared = usable if usable is not None and self.is_shared(usable) else None
         if shared is not None:
             self._unblocked.clear()
+        # A conversion that is still left here is from an old log, and `_legacy` finishes it.
         if entry.converting or self._awaits_level():
             return self._finish_old_conversion(shared)
         job = self._due_during_rollout(usable, entry) if shared is None else self._due_for(shared)
@@ -191,6 +213,7 @@ class MigrationDriver:
             return job
 
         if following is not None and self.is_shared(following):
+            # A machine that has failed itself tries again, or two failed ones would wait for ever.
             if (obstacle := self._obstacle()) and not entry.has(Problem.FAILED):
                 return None if entry.problem == obstacle else self._update_entry(problem=obstacle)
             return self._migrate(following)
@@ -199,7 +222,9 @@ class MigrationDriver:
     def _due_during_rollout(self, usable: Release | None, entry: CatalogEntry) -> Job | None:
         """Return a job that cannot wait until all nodes share a class. `usable` is ours, if any."""
         if entry.complete and self._has_mixed_classes():
-            return self._update_entry(complete=[])  # it may store values without the newer fields
+            # Another node's class may store values without the newer fields, so all fields will
+            # need completing again.
+            return self._update_entry(complete=[])
         if usable is None or entry.has(Problem.FAILED):
             return None
         fields = usable.recorded_generated(entry) - self._unblocked
@@ -222,7 +247,11 @@ class MigrationDriver:
         return lineage.old_logs.finish_conversion(lineage, release, self.is_shared, self._submit)
 
     def _others(self, are_later: bool = False) -> Iterator[MigrationDriver]:
-        """The drivers of the machines that switch together with this one, or only after it."""
+        """The drivers of the machines that switch together with this one, or only after it.
+
+        `are_later` selects the second group: those whose `migrate` has failed because it calls a
+        version that another machine has yet to reach.
+        """
         for other in self._drivers():
             following = other._lineage.next
             is_due = following is not None and other is not self and other.is_shared(following)
@@ -232,6 +261,7 @@ class MigrationDriver:
     def _obstacle(self) -> str:
         """Return the problem to record if another machine of the release has failed, or ""."""
         for other in self._others():
+            # With a phase, it has passed a new rehearsal, and its recorded failure is out of date.
             if not other._phase and other._lineage.entry.has(Problem.FAILED):
                 return f"it waits for the migration of {other._lineage.name}, which has failed"
         return ""
@@ -273,6 +303,7 @@ class MigrationDriver:
         what = f"the filling of {self._lineage.name}.{field}"
         self._unblocked.add(field)  # if it fails, it waits for `_complete`
         try:
+            # A page is a tuple. We get 0 at the end, and NotImplemented if the guard declines.
             while isinstance(page := self._guarded(release, partial(next, pages, 0), what), tuple):
                 yield from self._send_page(release, field, *page)
         except (TryAgain, GeneratorExit):
@@ -289,6 +320,7 @@ class MigrationDriver:
         pages = fills(release, field)
         what = f"the filling of {lineage.name}.{field}"
 
+        # NotImplemented means that we need the child. ENDED_EARLY says that an earlier child died.
         page = NotImplemented
         if not lineage.entry.has(Problem.ENDED_EARLY):
             take = partial(next, pages, None)
@@ -395,6 +427,7 @@ class MigrationDriver:
 
         backup = yield from self._back_up(release, is_small)
         others = (other._lineage for other in self._drivers() if other is not self)
+        # The new class may rely on these versions when it calls other machines.
         needs = {other.name: other.newest.version for other in others if other.newest.version > 1}
         entry = CatalogEntry(**lineage.record(release), needs=needs, backup=backup)
 
@@ -470,6 +503,7 @@ class MigrationDriver:
                 yield from self._submit(MIGRATE, "load", store_name, items)
 
         yield from self._await_others(PREPARED, leases.extend_if_due)
+        # The empty dict is for changes to the versions of commands, which only old logs have.
         yield from self._switch(migration.release, MIGRATE, "replace", entry.encode(), {})
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
@@ -478,6 +512,7 @@ class MigrationDriver:
         Returns NotImplemented, without calling it, if it is suspected of having stalled or crashed
         a node. `what` names the work in messages, if it is not `migrate`.
         """
+        # The guard identifies a suspect by these words, as it does a write by its command.
         words = [what, release.code] if what else [f"{self._lineage.name}.migrate"]
         try:
             return self._executor.guard.dry_run(lambda _: function(), words)

@@ -27,7 +27,9 @@ KEYS: Final = ".keys()"
 # Our suggested annotations come from the schema, which knows no limits or validators.
 KEEP: Final = " (keep any limits and validators in that annotation)"
 RENAMED: Final = "If it was renamed"
+# Marks a scalar that is declared through a NewType or an alias, and so is stored as msgpack.
 WRAPPED: Final = "NewType of "
+# The alternatives whose names are valid annotations, so that advice can quote them.
 PYTHON_NAMES: Final = {
     "str", "int", "float", "bool", "bytes", "None", "Any", "Decimal", "UUID", "datetime", "date",
 }  # fmt: skip
@@ -54,7 +56,8 @@ class Evolution:
         self._dropped = dropped
         self.losses: list[str] = []  # why the class cannot use the data, each with its advice
         self.removed: dict[str, Type] = {}  # by path
-        self.added: dict[str, Type] = {}  # the fields of records, unless `Stored` calls them new
+        # The new fields of records by path, except those that `Stored` declares to be new.
+        self.added: dict[str, Type] = {}
         self.notes: list[str] = []  # new values that the earlier release cannot read
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
@@ -113,6 +116,8 @@ class Evolution:
         declared = _by_name(new)
         came = {part: inner for part, inner in declared.items() if part not in stored}
         gone = stored.keys() - declared.keys()
+        # A NamedTuple's part includes its position, so a moved field both goes and comes: "[0].x"
+        # becomes "[1].x".
         if moved := set(map(_name, came)) & set(map(_name, gone)):
             self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
             return
@@ -124,7 +129,9 @@ class Evolution:
             if part in declared:
                 self._compare(where + part, inner, declared[part])
             elif renamed := self.remove(where, part, inner, others, len(gone)):
-                heirs.add(renamed)  # it stays a candidate, so that the refusal names each field
+                # It stays in `came`, so that other removed fields that it could replace get a loss
+                # too. The loop below must not report it as new.
+                heirs.add(renamed)
             elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
             elif part in old:  # without a "?", so the earlier release requires it
@@ -150,9 +157,12 @@ class Evolution:
         """
         path = where + part
         heirs = [] if path in self._dropped else self._heirs(where, part, old, came)
+        # An heir that is in `earlier` is a field that comes back, as in a rollback.
         unseen = [other for other in heirs if where + other not in self._earlier]
         if not unseen:
-            self.removed[path] = old  # a rollback goes ahead in spite of any losses
+            # A rollback goes ahead in spite of any losses, so the catalog needs this even if we
+            # report one below.
+            self.removed[path] = old
         if not heirs:
             return ""
 
@@ -204,7 +214,10 @@ class Evolution:
             )
 
     def _could_hold(self, old: Type, new: Type) -> bool:
-        """Whether a field of type `new` could be a renamed `old`. For tables, equal keys do."""
+        """Whether a field of type `new` could be a renamed `old`.
+
+        For two tables, it is enough that their keys have the same type.
+        """
         if TABLE in old and _keys(old) == _keys(new):
             return True
         trial = Evolution({}, {}, ())
@@ -246,10 +259,14 @@ def _may_widen_keys(where: str, old: Type, new: Type) -> bool:
     """
     old, new = _unwrapped(old), _unwrapped(new)
     came = new.keys() - old.keys()
-    if not came or re.search(r"[.[]", where.removesuffix(KEYS)):  # inside a value, keys have types
+    # A "." or "[" in the path means a dict inside a value. Its keys are stored with their types.
+    if not came or re.search(r"[.[]", where.removesuffix(KEYS)):
         return True
     if "str" in came:
-        return all(name.startswith(("'", '"', "None")) for name in old)  # as in a `Literal`
+        # With `str`, the key 7 would come back as "7". So we allow it only if the old keys were
+        # None or the strings of a `Literal` or an enum, whose alternatives are quoted.
+        return all(name.startswith(("'", '"', "None")) for name in old)
+    # Any stored string might parse as the new alternative, and a Decimal's "7" as an int.
     return not ({"str", "Any"} & old.keys() or ("Decimal" in old and "int" in came))
 
 
@@ -275,6 +292,7 @@ def _share_a_word(removed: str, added: str) -> bool:
 
 
 def _words(name: str) -> set[str]:
+    """The words of three or more letters, without a plural "s": "userTags" gives user and tag."""
     return {word.lower().removesuffix("s") for word in re.findall(r"[A-Za-z][a-z]{2,}", name)}
 
 

@@ -20,7 +20,10 @@ Item: TypeAlias = tuple[str, Any, int | None]  # name, stored value, deadline
 
 
 def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[Any]]]:
-    """Run a migration, and yield the arguments of its `load` steps. Raises CommandError."""
+    """Run a migration, and yield the arguments of its `load` steps. Raises CommandError.
+
+    Each is a store's name and a flat list of (name, value, deadline) to add to its spare store.
+    """
     plan = migration.plan
     databases = plan.lineage.transaction.databases
     changes = {change.store_name: change for change in migration.compute_large()}
@@ -37,6 +40,7 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
     for store in stores_of(databases, plan.lineage.name):
         store_name = str(store.number)
         if store_name in plan.dropped:
+            # The switch exchanges it for an empty spare store, which deletes the table.
             yield store_name, []
         elif store_name in changes or store_name in converters or store_name in sources:
             old = databases.enter(sources.get(store_name, store_name))
@@ -51,6 +55,9 @@ def _items_after(old: Store, converter: Converter | None, change: StoreChange) -
     They have the order that a small migration would give them. As in a dict, an item keeps its
     place unless it was removed, and new items come last.
     """
+    # In `changed`, None means deleted. `removed` also has the items that were deleted and set
+    # again. A changed item has only the deadline that `deadlines` lists. Others keep their old one,
+    # unless it lists a new one.
     changed, removed, deadlines = change.items, change.removed, change.deadlines
     for name, stored in old.data.pairs():
         if name not in changed:
@@ -71,6 +78,7 @@ def _pages(items: Iterator[Item], page_bytes: int) -> Iterator[list[Any]]:
     for item in items:
         page += item
         size += len(item[0]) + size_of(item[1])
+        # Each item takes three elements of the flat list.
         if len(page) == 3 * thresholds.migrated_items_max or size > page_bytes:
             yield page
             page, size = [], 0

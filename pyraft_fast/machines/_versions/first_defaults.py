@@ -25,6 +25,7 @@ from pyraft_fast.machines._values.walk import Record, records_in
 def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
     """Yield the path, record, field and codec of each field with a constant default."""
     for path, record, is_outermost in places_in(form.codec):
+        # A recursive record is listed again inside itself. Its fields count only at the outer path.
         if not (is_outermost and isinstance(record, RecordCodec)):
             continue
         for field, codec in record.fields:
@@ -38,6 +39,8 @@ def constant_defaults(form: ValueType) -> dict[str, bytes]:
     found = {}
     for path, _, field, codec in _fields(form):
         with suppress(ValidationError, TypeError, ValueError, OverflowError):  # as in `n: int = ""`
+            # `missing` comes from `Stored(missing=...)`, which says what old items get, and so wins
+            # over the default. `default` takes the preceding fields, which a constant ignores.
             value = field.default({}) if field.default and field.missing is UNSET else field.missing
             found[path] = encode(codec.lower(value, STORE))
     return found
@@ -47,16 +50,21 @@ class FirstDefaults:
     """Adds first defaults to the values of one store as they are read."""
 
     def __init__(self) -> None:
+        # The encoded defaults, by the record's codec and the field's stored name.
         self._first: dict[tuple[Codec, str], bytes] = {}
 
     def add(self, form: ValueType, changed: dict[str, bytes]) -> None:
-        """Add the first defaults of one field of the machine, by path."""
+        """Add first defaults for one field of the machine, whose type is `form`.
+
+        `changed` has those that differ from the class's present defaults, encoded and by path.
+        """
         for path, record, field, _ in _fields(form):
             if path in changed:
                 self._first[record, field.stored_name] = changed[path]
 
     def completed(self, form: ValueType, stored: Any) -> Any:
         """Return a stored value with the first default in each such field that it lacks."""
+        # Only records have defaults, and they are stored as msgpack bytes.
         if not form.classes or type(stored) is not bytes:
             return stored
         data, is_changed = decode(stored), False

@@ -101,6 +101,7 @@ def _run(function: Callable[[], Iterable[Any]], parent: int, file: IO[bytes]) ->
             with contextlib.suppress(Exception):  # as in `logging`, a wrong format fails no caller
                 put("log", [record.name, record.levelno, logging.Formatter().format(record)])
 
+    # Lower our priority, and let go of the files and sockets inherited from the node.
     detach(file.fileno())
     # The files and sockets of the program's log lead nowhere now, so the parent logs for us.
     logging.Logger.handle = pass_on  # type: ignore[method-assign, assignment]

@@ -5,8 +5,11 @@ with a lease of 10 s would expire, although its holder is alive.
 
 A lease that has ended cannot be brought back, since a read may have seen that. So the leader
 extends all deadlines in advance, a second at a time, and a lease may end up to 1.5 s late. If the
-leader fails, the election pauses all leases as usual, and the next leader lets the machine take
-writes.
+leader fails, all leases get back the time of the election, as after any outage. The next leader
+then lets the machine take writes.
+
+A *lease* is an item with a deadline in a `Leases` field, which `PausedTtlTable` implements. The
+store `ttl_pause.TABLES` lists the names of such tables.
 """
 
 from __future__ import annotations
@@ -36,6 +39,7 @@ class FrozenLeases:
         # The `Leases` tables of the stored version, and those of the new class.
         self._store_names: set[str] = set()
         transaction = plan.lineage.transaction
+        # Below level 10, some nodes may not know the step "extend", so we extend nothing.
         if transaction.current_rules().extends_frozen_leases:
             stored = transaction.databases.enter(ttl_pause.TABLES).data
             tables = plan.release.tables.values()
@@ -51,6 +55,7 @@ class FrozenLeases:
 
         Run this as soon as the machine is frozen, and then between all other steps.
         """
+        # This is negative while time is left. If we are late, the extension makes up for that too.
         behind_seconds = self._now() - self._covered_until
         if self._store_names and behind_seconds > -MARGIN_SECONDS:
             gap_ms = STEP_MS + max(0, round(1000 * behind_seconds))

@@ -126,6 +126,8 @@ class Lineage:
         self._stored = self._catalog.get(self.name)
         self._followed_rules = self.transaction.current_rules()
         entry = self._entry = catalog.decode(self._stored)
+        # Each class must describe itself in the same way as the entry does: as from level 9 on, or
+        # as release 0.8 does. Without a recorded schema, the level decides.
         is_current = entry.has_own_codecs if entry.schema else self._followed_rules.has_own_codecs
 
         for release in self.releases.values():
@@ -162,9 +164,12 @@ class Lineage:
     def _may_drop(self, release: Release) -> bool:
         """Whether the writes of a class delete the removed fields that it names in `drops`.
 
-        They must in the end, or one could copy a record that the leader's pass has yet to reach.
-        But a canary may be rolled back, so they begin only when the catalog has the class, which
-        shows that all nodes have it. Below level 10, it can only show that none declares the field.
+        The leader deletes them in one pass over the items. Writes must delete them too, or one
+        could copy such a field into an item that the pass has already visited.
+
+        But a release on only some nodes may be rolled back. So writes begin only when the catalog
+        has these `drops`, which shows that all nodes have them. Below level 10, it records no
+        `drops`, so we wait until its schema no longer has the fields.
         """
         entry = self._entry
         if not (release.dropped and entry.schema):
@@ -215,7 +220,8 @@ class Lineage:
         """The fields whose values lack none of the defaults of a class."""
         entry = self._entry
         names = self._kept_fields(release).intersection(entry.complete) if entry.complete else set()
-        if not self._has_calls(release):  # the records in their arguments may have new fields
+        # The commands have changed, so the records in timers' arguments may lack new fields.
+        if not self._has_calls(release):
             names -= release.shape.timers.keys()
         return {name for name in names if entry.schema[name] == release.schema[name]}
 
@@ -283,17 +289,19 @@ class Lineage:
         latest = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
         former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
         if self._retyped(release):
-            # Earlier classes could not read what that field is going to hold. A negative number is
-            # no checksum but a marker for `_legacy`, and stays.
+            # Earlier classes could not read what the retyped field is going to hold, so no rollback
+            # remains. Only -1 stays, by which `_legacy` marks a schema that was never recorded.
             return [at for at in former if at < 0]
-        # A change that the former description does not show must not pass for a rollback.
+        # Two classes may differ only in ways that release 0.8's description does not show. We drop
+        # this class's checksum of that kind, or the other one would pass for a rollback.
         return [at for at in former if new.is_former or at != release.former_checksum]
 
     def _texts(self, description: Description) -> dict[str, dict[str, bool]]:
-        """Return `CatalogEntry.texts` for a class.
+        """Return which strings of a class count as plain `str`, by field and path.
 
-        Once a class of this version has parsed a text, the text no longer counts as plain.
-        Otherwise that class would be refused when it is deployed again after a rollback.
+        A class is refused if it gives a plain string a type that may rewrite it, like `HttpUrl`. So
+        once a class of this version has had such a type, the string never counts as plain again.
+        Otherwise that class could not be deployed again after a rollback.
         """
         known = self._entry.texts if description.shape.version == self._entry.version else {}
         return {
@@ -388,6 +396,7 @@ class Lineage:
             return False
 
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
+        # If the class no longer lists a path as dropped, the entry must forget that path too.
         has_drops = release.dropped.keys() >= {*entry.dropped}
         return has_defaults and has_drops and entry.labels == release.labels
 
@@ -410,10 +419,13 @@ class Lineage:
         return filling + dropping
 
     def filled(self, release: Release, field: str, has_changed: bool) -> list[Any]:
-        """The step that ends the completion of a field, with its arguments."""
+        """The step that ends the completion of a field, with its arguments.
+
+        `has_changed` says whether the completion has rewritten any value.
+        """
         dropped = [path for path in self._dropping(release) if release.dropped[path] == field]
-        # Readers of the feed must start over if the stored values differ from what they have
-        # decoded.
+        # The feed does not report completed values. Its readers have decoded them with their
+        # class's defaults, so they must start over if a generated or an earlier default was stored.
         is_news = field in release.with_generated or bool(release.part_of(field).first_defaults)
         return ["filled", field, has_changed and is_news, *dropped]
 
@@ -445,6 +457,7 @@ class Lineage:
         if release and not self.conflict:
             for table in release.tables.values():
                 for derived in table.views:
+                    # All versions of a table share one list of indexes.
                     if derived.table is table:
                         derived.start()
 
@@ -452,6 +465,7 @@ class Lineage:
     def version(self) -> int:
         """The version of the state; 0 if there is no state yet."""
         stated = self.entry.version or self._fields.get(VERSION)
+        # Data without a stated version are from a class that declares none, which means version 1.
         if stated or self._fields or any(table.data for table in self.newest.tables.values()):
             return stated or 1
         return catalog.stored_version(self.transaction.databases, self.name)
@@ -565,6 +579,7 @@ class Lineage:
     def refusal(self, name: str, version: int = 0) -> RaftException | None:
         """Why this node cannot run a command now, in `version` if one is given."""
         active = self.active
+        # A conflict counts if it is about the state that the command would run on.
         if self.conflict and (active == self.version or active not in self.releases):
             return TryAgain(f"'{name}' was not executed: {self.conflict}")
         if active not in self.releases:
@@ -624,7 +639,9 @@ class Lineage:
             # Every node runs this call, so the verdict must not depend on its other classes.
             fits = method.since <= wanted
         elif not rules.refuses_renumbered_calls and method.since == wanted:
-            fits = True  # this may be a caller of the same class, on the release before
+            # From level 6, `since` leaves out versions whose enums had other numbers, and callers
+            # name a later one. Before that, a caller with this very class may still send `since`.
+            fits = True
         else:
             fits = method.serves(wanted) or self._serves_through_other(method, version, wanted)
         if not fits or wanted > version:
@@ -654,6 +671,7 @@ class Lineage:
         active = self.active
         # While this machine is rolled out, an unchanged caller names its new class on some nodes
         # and its old class on others. All of them must run the old one.
+        # But once the caller has been migrated itself, it `needs` the version from its own release.
         least = min(wanted, caller.entry.needs.get(self.name, 1))
         if transaction.command.endswith(".migrate") and transaction.rules.computes_writes:
             # `migrate` needs the new class. If it stored cents in the old one, that machine's

@@ -33,6 +33,8 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
     for lineage in lineages:
         lineage.transaction.follow_level()
         lineage.examine()
+        # A conflict means that the program does not fit the state. A pending migration (`next`) may
+        # resolve it, but cannot begin while an earlier one is still converting.
         if lineage.conflict and (lineage.entry.converting or lineage.next is None):
             raise CommandError(lineage.conflict)
         # Nothing serves here, so the release as a whole needs no rehearsal before its real run.
@@ -49,6 +51,7 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
                 continue
 
             yield host.proposed.pop()
+            # Each applied step raises the serial, so the caller has failed to commit this one.
             if lineage.entry.serial == before.serial:
                 raise CommandError(f"{lineage.name}: no majority took the migration")
             if lineage.entry.version != before.version:
@@ -157,13 +160,16 @@ class LocalDriver(MigrationDriver):
         return 0.0  # so a test gets the same entries in every run
 
     def _remember_code(self, release: Release) -> bool:
+        """Report no edit. Only `pyraft-fast dev` watches a migration's code for changes."""
         return False
 
-    # A tool may open a backup from below level 5. It raises the level by itself.
+    # A real leader begins no migration below level 5. A tool may open such a backup, but raises the
+    # level by itself, so we need not wait. An unfinished conversion in it ends in one step.
 
     def _awaits_level(self) -> bool:
         return False
 
     def _finish_old_conversion(self, release: Release | None) -> Job:
+        # `_submit` adds the machine and the serial again.
         name, _, _, *step = self._lineage.old_logs.last_conversion_step(self._lineage)
         return self._submit(name, *step)

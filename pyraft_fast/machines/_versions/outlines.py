@@ -7,6 +7,9 @@ signatures of their writes. The write pipeline then lets the newer release run t
 calls.
 
 A release that only removes a field is not newer in this sense, and neither is the one before it.
+
+A *batch* is a group of calls that one node sends to the leader. Below, `names` has the command of
+each call, and `code` is the batch's checksum of their types. A `nid` is a node's id.
 """
 
 from __future__ import annotations
@@ -39,7 +42,8 @@ class Signature(msgspec.Struct, array_like=True):
     least: int  # the number of required arguments
     parameters: list[tuple[str, Type]]  # a variadic one comes last, with a star before its name
     answer: Type
-    renames: list[dict[str, str]]  # what `Stored` has named in the answer and in each parameter
+    # For the answer and then each parameter: the declared names of renamed fields, by stored name.
+    renames: list[dict[str, str]]
 
     def accepts(self, older: Signature, is_typed: bool) -> bool:
         """Whether this write can run a call that was made for `older`.
@@ -62,7 +66,8 @@ class StateOutline(msgspec.Struct, array_like=True):
     """The class that a node has for a machine's state."""
 
     version: int
-    checksum: int  # as in `CatalogEntry.former`
+    # Of its schema and labels. If `CatalogEntry.former` has it, deploying the class is a rollback.
+    checksum: int
     fields: frozenset[str]  # paths, such as "orders" and "orders[].paid"
 
 
@@ -74,7 +79,7 @@ class Outline(msgspec.Struct, array_like=True):
 
 
 class Outlines(PeerReleases):
-    """The outlines of this node and its peers. `PeerReleases` documents the public methods."""
+    """The outlines of this node and its peers. `codes` has the checksum of each of our writes."""
 
     def __init__(
         self, lineages: Callable[[], Mapping[str, Lineage]], codes: Mapping[str, int]
@@ -88,6 +93,7 @@ class Outlines(PeerReleases):
         self._verdicts: dict[tuple[str, str, str], bool] = {}  # the cached results of `_may_run`
 
     def own(self) -> bytes:
+        """Return this node's encoded outline, which its peers pass to `learn`."""
         self._refresh()
         return self._encoded
 
@@ -103,9 +109,11 @@ class Outlines(PeerReleases):
         self._outlines.pop(nid, None)
 
     def is_newer_here(self, names: Sequence[str], code: int) -> bool:
+        """Whether this node is newer than a batch's sender, and accepts all its calls."""
         return bool(self._newer_than_sender([OWN], names, code))
 
     def newer_node(self, names: Sequence[str], code: int, nids: Collection[str]) -> str:
+        """Return a node that can run the batch, and is newer than its sender and us; or ""."""
         return min(self._newer_than_sender(nids, names, code), default="")
 
     def _newer_than_sender(self, nids: Iterable[str], names: Sequence[str], code: int) -> list[str]:
@@ -127,6 +135,7 @@ class Outlines(PeerReleases):
 
     def _may_run(self, nid: str, sender: str, name: str) -> bool:
         """Whether a node is newer than a call's sender and this node, and accepts the call."""
+        # Python callers add the version that they expect, as in "shop.add@2". `unpinned` strips it.
         command, is_typed = unpinned(name.lower()), "@" in name
         key = nid, sender, f"{command}@" if is_typed else command
         if key not in self._verdicts:
@@ -144,10 +153,11 @@ class Outlines(PeerReleases):
         return self._has_added(outline, other) and not self._has_added(other, outline)
 
     def _has_added(self, outline: Outline, other: Outline) -> bool:
-        """Whether one release has a field that the other lacks, and has not removed.
+        """Whether `outline` has a field that `other` lacks because it is older.
 
-        The catalog has the last class that all nodes shared. A class without one of its fields has
-        removed that field, unless it was in charge before and is back through a rollback.
+        The catalog has the last class that all nodes shared. If `other` lacks one of that class's
+        fields, it has removed the field, which does not count. The exception is a class that was in
+        charge before, and is back through a rollback.
         """
         for name, lineage in self._lineages().items():
             ours, theirs = outline.machines.get(name), other.machines.get(name)
@@ -211,6 +221,7 @@ def _fields_of(schema: Schema) -> frozenset[str]:
 
 def _code_of(outline: Outline, names: Sequence[str]) -> int | None:
     """The code that a node would give a batch with these calls, or None if it lacks one."""
+    # This must match the sender's sum, which begins at CHECKSUM_START in `machine_writes.routing`.
     code = 1
     for name in names:
         signature = outline.writes.get(unpinned(name.lower()))

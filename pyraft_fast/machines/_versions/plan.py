@@ -2,7 +2,7 @@
 
 Stored bytes do not say what they mean: 100 may be euros or cents, and 2 may be PAID or HELD. The
 catalog has their types, and only the chain of classes has their units. So these checks compare the
-new class with both, before any of its code runs. Each refusal names the line that lifts it.
+new class with both, before any of its code runs. Each refusal says how to fix the program.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class Plan:
         self.check_targets()
 
     def _check_source(self) -> None:
-        """The new class must have been written for the stored version."""
+        """Refuse a stored version that is neither the previous one nor listed in `earlier`."""
         version, kind = self.release.version, self.release.shape.kind
         earlier = [cls.machine_version or 1 for cls in kind.machine_earlier]
         if self.source not in (version - 1, *earlier):
@@ -99,7 +99,7 @@ class Plan:
 
         After the switch, programs delete the old class and their converters. If an older backup
         then meets that class, an empty migration would turn 100 euros into 100 cents. A class
-        that still has a migration may do without `earlier`, as released manuals have shown.
+        that still has a migration may omit `earlier`, because published manuals allow that.
         """
         has_migration = self.steps or self.drops or self.release.dropped or self.runs_migrate
         if has_migration or self.source in self.lineage.releases:
@@ -114,7 +114,10 @@ class Plan:
             )
 
     def _check_unclaimed_converters(self) -> None:
-        """Refuse to leave a field unconverted whose `@converts` the class has not picked up."""
+        """Refuse to leave a field unconverted whose `@converts` the class has not picked up.
+
+        That happens if it is outside the class, or hidden by a decorator or another method.
+        """
         shape = self.release.shape
         kept = {*map(shape.attribute, self.kept_fields())}
         for name in sorted(unclaimed_fields(shape.kind) & kept):
@@ -125,7 +128,7 @@ class Plan:
             )
 
     def _check_second_attempt(self) -> None:
-        """Refuse a class that relies on an inherited migration, which a step back has undone.
+        """Refuse a class that relies on an inherited migration, which a later one has undone.
 
         class V2(V1, earlier=[V1])    turns euros into cents
         class V3(V1, earlier=[V2])    turns them back
@@ -182,6 +185,8 @@ class Plan:
             names |= {path: label for path, label in own.items() if path.startswith(".keys()")}
 
         problems = losses(source, self.stored.schema[source], taken)
+        # Records may still hold fields that an earlier release removed. A converter would lose
+        # those in silence, so it must take them, or the class must drop them.
         for path in sorted(self.stored.removed.keys() - record_fields(source, taken)):
             inner = path.removeprefix(source)
             if inner.startswith((".", "[")) and name + inner not in self.release.dropped:
@@ -189,6 +194,8 @@ class Plan:
                     f"{path} is stored, but its parameter's type lacks it; declare it there, "
                     f"or delete it with drops=[{name + inner!r}]"
                 )
+        # Even if the types fit, an enum member may have another number now, or have taken the
+        # number of one that was rolled back.
         problems = problems or relabelings(source, self.stored.labels.get(source, {}), names)
         return problems or reuses(source, self.stored.withdrawn_from(source), names)
 
@@ -222,8 +229,8 @@ class Plan:
 def _fields_changed_by_both(base: Release, later: Release) -> set[str] | None:
     """The fields that two migrations may both have changed, or None if that may be any.
 
-    We cannot see what a `migrate` changes, so we count it only in a step back. That is a class
-    which does not build on `base`.
+    We cannot see what a `migrate` changes. So we suspect it only if `later` does not inherit from
+    `base`, and may thus be undoing its work. Version 1 has no migration to undo.
     """
     first, second = set(base.shape.steps), set(later.shape.steps)
     if base.version == 1 or issubclass(later.shape.kind, base.shape.kind):

@@ -84,6 +84,7 @@ class Registry(MachineVersions):
         return self._drivers[lineage.name]
 
     def examine(self) -> NodeOffers:
+        """Compare the program with the state, start its indexes, and return this node's offers."""
         self._transaction.follow_level()
         for lineage in self.lineages.values():
             lineage.examine()
@@ -93,11 +94,13 @@ class Registry(MachineVersions):
         for name, lineage in self.lineages.items():
             offers[name] = {}
             for version, release in lineage.releases.items():
+                # A conflict concerns only the class of the stored version.
                 is_usable = not lineage.conflict or version != lineage.version
                 offers[name][version] = MachineOffer(release.code, is_usable)
         return offers
 
     def conflicts(self) -> list[str]:
+        """Return why machines do not fit their state, unless a pending migration may fix that."""
         return [
             lineage.conflict
             for lineage in self.lineages.values()
@@ -105,6 +108,7 @@ class Registry(MachineVersions):
         ]
 
     def needing(self, nid: str) -> list[str]:
+        """Return the machines that all nodes have, but whose data only the node `nid` can use."""
         nodes = self.cluster.machine_offers()
         machines = []
         for name in self.lineages:
@@ -134,6 +138,7 @@ class Registry(MachineVersions):
         return warnings
 
     def questions(self) -> list[str]:
+        """Return a message if the release removes and adds fields, which may be a rename."""
         return open_questions(self._transaction.databases, self.lineages)
 
     def awaited_by(self, lineage: Lineage) -> str:
@@ -184,6 +189,7 @@ class Registry(MachineVersions):
                 continue
 
             for field, method in release.shape.timers.items():
+                # The flags say that this is no write, and that it may not block.
                 self._transaction.begin(method.name, False, False)
                 try:
                     timers += [(method.name, timer) for timer in look(release.tables[field])]
@@ -195,10 +201,12 @@ class Registry(MachineVersions):
         return timers
 
     def earliest_timers(self, now_ms: int, count: int) -> list[list[Any]]:
+        """Return the calls that fire up to `count` due timers of each field, or its next one."""
         timers = self._read_timers(lambda table: table.earliest(now_ms, count))
         return [[name, *timer] for name, timer in timers]
 
     def orphaned_timers(self) -> dict[str, str]:
+        """Return a warning for each write that timers wait for, and that this program lacks."""
         return {
             f"{name} {command}": f"{name} has {count:,} waiting for {command!r}, which is no write "
             "of this program; they fail and are kept until it is back or they are cancelled"
@@ -246,6 +254,7 @@ class Registry(MachineVersions):
 
     @property
     def is_due(self) -> bool:
+        """Whether all nodes are ready for a migration that has not happened or failed yet."""
         return any(
             lineage.next
             and not lineage.entry.problem
@@ -265,6 +274,10 @@ class Registry(MachineVersions):
                 driver.stop()
 
     def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
+        """Return the handler of a step, or None if the program lacks the class that it needs.
+
+        With `is_lenient`, the node accepts changed code, so any class of the right version will do.
+        """
         if name == MIGRATE:
             return self.apply
 
@@ -274,13 +287,19 @@ class Registry(MachineVersions):
             for each in self.lineages.values()
             for release in each.releases.values()
         ]
-        count = 3 if is_lenient else 4  # words of the name; the last is the class's checksum
+        # Such a name has four words, as in "migrate shop 2 1a2b3c4d". The last is a checksum.
+        count = 3 if is_lenient else 4
         if any(name.split()[:count] == step.split()[:count] for step in (MIGRATE, *known)):
             return self.apply
         return None
 
     def apply(self, node: Any, words: list[Any]) -> None:
-        """Apply one of the log entries of `steps`."""
+        """Apply one of the log entries of `steps`.
+
+        `words` is [name, machine, serial, step, *arguments]. The name is COMPUTED_STEP for a switch
+        whose `migrate` has yet to run. The executor calls `compute_switch` and `finish_switch` for
+        it.
+        """
         # Tools and forked copies have no write pipeline, so they compute the switch right here.
         if words[0] == COMPUTED_STEP:
             self.executor.begin([])
@@ -303,6 +322,7 @@ class Registry(MachineVersions):
         lineage = self.lineages[words[1]]
         if lineage.migration is None or lineage.entry.serial != words[2]:
             raise TryAgain("another step came first")
+        # The last word is True for a small machine, whose switch carries all converted values.
         values: dict[str, Any] = lineage.migration.compute_switch(is_all=words[-1])
         return values
 
@@ -335,6 +355,7 @@ class Registry(MachineVersions):
         return "freeing old data" if entry.spare else ""
 
     def standing(self) -> dict[str, str]:
+        """Return the fields for INFO about migrations and unusable machines, each as one line."""
         failed = []
         doing = []
         waiting = []
@@ -401,6 +422,7 @@ class Registry(MachineVersions):
         conflict = self.lineages[name].conflict if name in self.lineages else ""
         return {
             "version": version,
+            # The highest version that the machine can reach with the classes that all nodes share.
             "possible": max([version, *shared_versions]),
             "items": sum(len(store.data) for store in tables),
             "nodes": usable,

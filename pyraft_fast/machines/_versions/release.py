@@ -90,10 +90,12 @@ class Release:
         self.tables: dict[str, StoredDict] = {
             name: vars(machine)[self.shape.attribute(name)] for name in self.shape.tables
         }
+        # For the catalog: the ready-made class that it derives from, and its fields of timers.
         self.kinds = Kinds(getattr(machine, "__raft_kind__", ""), sorted(self.shape.timers))
 
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
-        # The version that `migrate` was written for; 0 if it comes from a general base class.
+        # The version that `migrate` was written for. It is 0 for a *general* one, which runs in
+        # every migration. That is one from a mixin, or from version 1, to which nothing migrates.
         owner = next(vars(cls) for cls in self.shape.kind.__mro__ if "migrate" in vars(cls))
         stated = owner.get("machine_version", 0)
         is_own = owner.get("machine_name") == machine.machine_name and stated > 1
@@ -119,6 +121,8 @@ class Release:
         for field in self.with_generated:
             if self._lacks_generated(field):
                 try:
+                    # This asks for the default to be stored, and raises if reads must wait for it.
+                    # None stands for all items of a table.
                     self.part_of(field).refuse_incomplete(
                         field, None if field in self.tables else field
                     )
@@ -239,6 +243,8 @@ class Release:
         wider type or a new field with a default is a loss.
         """
         rules = self.machine._work.current_rules()
+        # `Evolution` allows removed fields, which the catalog can record only from level 6. Old
+        # logs get the stricter comparison of `schema.losses`.
         if field not in stored.schema or (may_grow and rules.computes_writes):
             evolution = self.evolution(field, stored)
             problems = [*evolution.losses]
@@ -251,6 +257,8 @@ class Release:
             problems = losses(field, stored.schema[field], self.schema.get(field), may_grow)
 
         own = self.labels.get(field, {})
+        # The types may fit although an enum member has another value, a string would be rewritten,
+        # or the number of a rolled-back member is used again. We report the first kind we find.
         problems = problems or relabelings(field, stored.labels.get(field, {}), own)
         problems = problems or self.parsed_texts(field, stored)
         return problems or reuses(field, stored.withdrawn_from(field), own)
@@ -263,6 +271,7 @@ class Release:
                 path: {member: value for member, value in names.items() if value.isdigit()}
                 for path, names in stored.calls[name].items()
             }
+            # Otherwise those callers are refused anyway. One example for each command is enough.
             if self.shape.methods[name].serves(stored.version):
                 problems += relabelings(name, old, self.description.calls[name], "sent")[:1]
         return problems
@@ -275,6 +284,7 @@ class Release:
         problems = relabelings(where, old, new)
         problems += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
         if self.version != stored.version:
+            # A record that has lost one field and gained another may have gone from euros to cents.
             problems += replacements(where, old, new)
         return problems
 
@@ -340,9 +350,12 @@ class Release:
                 self.current.schema,
                 self.current.labels,
                 method.since,
+                # The number of required arguments.
                 method.least,
                 describe(method.answer.codec),
                 [describe(form.codec) for form in method.forms],
+                # The rest can change a call's meaning while its types stay the same: renamed
+                # fields, the order of parameters, and the order of a union's alternatives.
                 *filter(None, [form.traits.stated for form in (*method.forms, method.answer)]),
                 *_confusable(method),
                 *filter(None, map(positions_in, (*method.forms, method.answer))),
@@ -359,5 +372,5 @@ def _confusable(method: Method) -> list[str]:
 
 
 def is_timers(described: Type) -> bool:
-    """Whether a stored field is one of timers."""
+    """Whether a stored field holds timers, judged by the fields of its records."""
     return {*TIMER_FIELDS} <= {path.rpartition(".")[2] for path in record_fields("", described)}

@@ -5,7 +5,11 @@ every headline would seem empty. `evolution` refuses the likely cases. This modu
 pairs, whatever their names, types and machines, so it only produces a message. The node logs that,
 and the check of a release reports it.
 
-`Stored(name=...)` on the new field answers the question, and so does `drops` for the old one.
+The program can settle the question in three ways:
+
+- `Stored(name="title")` on `headline` declares a rename, so no stored field is removed or added.
+- `Stored(name="headline")`, with the field's own name, declares that it is unrelated.
+- `drops` declares that the titles are no longer wanted.
 """
 
 from __future__ import annotations
@@ -36,7 +40,9 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
             removed += _removed(lineage, release)
             added.update(_added(lineage, release))
 
-    # The catalog keeps a machine that is long gone, so its fields count only if they reappear.
+    # The program may also have lost a whole machine. The catalog keeps its entry, so we would ask
+    # about it in every later release. Its fields therefore count as removed only if this release
+    # adds a field of the same name to another machine, which looks like a move.
     added_fields = {path.partition(".")[2] for path in added}
     for name in sorted(databases.enter(MACHINES).data.keys() - lineages.keys()):
         if any(store.data for store in catalog.stores_of(databases, name)):
@@ -45,6 +51,8 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
 
     if not (removed and added):
         return []
+    # `declaration_apart` gives a line like `headline: Annotated[str, Stored(name="headline")]`.
+    # KEEP reminds the author to keep the field's limits and validators, which that line lacks.
     example = min(added)
     return [
         f"this release removes {_listed(removed)} and adds {_listed([*added])}, and no data are "
@@ -63,12 +71,14 @@ def _changed_release(lineage: Lineage) -> Release | None:
     if release.schema == lineage.entry.schema or lineage.is_former(release):
         return None
     if lineage.awaited() or (lineage.next and release.runs_migrate(lineage.version)):
-        return None  # `migrate` says what becomes of the data
+        # A `migrate` is about to run, and may carry the data over. It is this machine's own, or
+        # with `awaited()`, that of another machine, which may fill this new one.
+        return None
     return release
 
 
 def _is_ready_made(release: Release) -> bool:
-    """Whether this package declares the fields, so that a program cannot annotate them."""
+    """Whether pyraft-fast declares the fields, so that a program cannot annotate them."""
     bases = [cls for cls in release.shape.kind.__mro__ if cls is not Machine]
     return any(cls.__module__.startswith("pyraft_fast.") for cls in bases)
 

@@ -2,6 +2,10 @@
 
 `plan` cannot make these checks, because `migrate` may put things right: it may clear a dict whose
 type has changed, or replace the timers that wait. All of them raise CommandError.
+
+They look at the open write through its views. There, `changes` has the encoded items to store, with
+None for a removal. `held` has the mutable values that were fetched or assigned, and `set_names`
+tells which of those were assigned.
 """
 
 from __future__ import annotations
@@ -51,6 +55,7 @@ def check_timers(plan: Plan) -> None:
     kept = {name for name, method in shape.methods.items() if method.serves(plan.source)}
     for field in sorted(shape.timers.keys() - {*plan.steps, *plan.drops}):
         table = plan.release.tables[field]
+        # Count the timers by their write, without those that `migrate` has set or removed.
         waiting = commands_in(table, {*table.set_names, *table.changes})
         converting = f"change them with @converts({shape.attribute(field)!r})"
         for command in sorted(waiting):
@@ -73,6 +78,7 @@ def check_dropped(plan: Plan) -> None:
         names = view.changes.keys() if field in release.tables else view.changes.keys() & {field}
         for name in names:
             is_new = _is_replaced(view, name) or name not in view.data
+            # An empty or zero value is only a reset, so deleting it loses nothing.
             if is_new and view.changes[name] is not None and view.fetch(name):
                 attribute = release.shape.attribute(field)
                 advice = f", and call self.{attribute}.clear() first" * (field in release.tables)

@@ -57,6 +57,7 @@ from pyraft_fast.machines._versions.alignment import Type as Type
 Schema = dict[str, Type]  # by field of the machine
 # What the names in a program stand for in the data, by path and name: {"[].state": {"PAID": "2"}}.
 Labels = dict[str, dict[str, str]]
+# The label that lists the fields of a record which is used as a key, in their order.
 KEY_FIELDS: Final = "the list of fields"
 FIELD: Final = "the field "  # starts the label of a field in an argument
 TABLE: Final = "table"
@@ -95,6 +96,9 @@ def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Fie
 
     `unfolding` decides where a record is written out. Elsewhere it becomes a reference, which
     `alignment` resolves.
+
+    A record inside itself is "enclosing record 0", by its place in `outer`. In a very large type,
+    records have numbers instead: the part "#3" marks the definition, and "=3" refers to it.
     """
     number = unfolding.numbers.get(codec)
     if isinstance(codec, RecordCodec):
@@ -111,6 +115,7 @@ def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Fie
     by_path = {step.path: inner for step, inner in parts}
 
     match codec:
+        # An enum whose values msgspec cannot store, such as Decimals.
         case Members():
             return {repr(data): {} for data in codec.values + [None] * codec.is_optional}
         case Scalar():
@@ -119,12 +124,14 @@ def _describe(codec: Codec, label: str, outer: tuple[Codec, ...], unfolding: Fie
                 for info in codec.infos
                 for name in _names(info)
             }
+        # An alias inside itself, as in `Json = int | list["Json"]`.
         case Backlink():
             return {f"enclosing type {codec.distance}": {}}
         case Deque():
             return {"deque": by_path}
         case ItemsCodec():
             return {"set" if codec.cls in (set, frozenset) else "list": by_path}
+        # A union. An alternative that is stored with a tag has that in its name: "record Dog".
         case Choice():
             return {
                 " ".join([name, *map(str, codec.tags.get(step.codec, {}).values())]): inner
@@ -176,7 +183,8 @@ def labels(
         elif isinstance(codec, RecordCodec) and is_outermost:
             slots = [field for field, _ in codec.fields]
             own = {slot.name: slot.stored_name for slot in slots if slot.name != slot.stored_name}
-            if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
+            # A key is looked up by its exact JSON text, so even the order of its fields matters.
+            if path.startswith(".keys()"):
                 own[KEY_FIELDS] = f"({', '.join(slot.stored_name for slot in slots)})"
         if not is_former:
             own |= _meanings(codec)
@@ -188,7 +196,11 @@ def labels(
 
 
 def _meanings(codec: Codec) -> dict[str, str]:
-    """Return the labels for enums with codecs of their own, and for tagged unions."""
+    """Return the labels that release 0.8 lacks.
+
+    They cover enums whose values are not plain, such as Decimals or records. They also cover
+    `Tagged` unions, whose alternatives look alike when stored, and so get a tag.
+    """
     if isinstance(codec, Members):
         return {name: repr(data) for name, data in codec.names.items()}
     if isinstance(codec, RecordCodec) and issubclass(codec.cls, Enum):
@@ -230,7 +242,11 @@ def positions_in(form: ValueType) -> list[dict[str, str]]:
 
 
 def texts_in(root: Codec, is_former: bool) -> dict[str, bool]:
-    """The paths of a type's texts, with False for a class that may rewrite them, like `HttpUrl`."""
+    """The paths of a type's texts, with False for a class that may rewrite them, like `HttpUrl`.
+
+    A text is any value that is stored as a string. `Foreign` types are those that only pydantic
+    knows. Of these we trust only secrets like `SecretStr`, which keep their string as it is.
+    """
     return {
         path: not isinstance(codec, Foreign) or hasattr(codec.cls, "get_secret_value")
         for path, codec, _ in places_in(root, is_former)
@@ -342,6 +358,7 @@ def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Ite
 def losses(where: str, old: Type, new: Type | None, may_grow: bool = True) -> list[str]:
     """`differences` for a whole field, where an `int` is not stored like an `int | None`."""
     found = list(differences(where, old, new, may_grow))
+    # One is stored as it is and the other as msgpack, so here a wider type is a loss too.
     if not found and new is not None and is_bare(old) != is_bare(new):
         return list(differences(where, old, new, may_grow=False))
     return found

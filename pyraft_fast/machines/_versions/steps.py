@@ -38,7 +38,11 @@ from pyraft_fast.machines._versions.migration import swap
 
 
 def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[Any]:
-    """The entry for a machine's next step. `name` says which code a node needs for it."""
+    """Return the log entry for a machine's next step.
+
+    `name` is MIGRATE, or COMPUTED_STEP if the write pipeline must first run `migrate`. In old logs,
+    it also identifies the class that each node needs.
+    """
     return [name, lineage.name, lineage.entry.serial, step, *arguments]
 
 
@@ -57,8 +61,8 @@ class MigrationSteps:
         self._machine = machine
         self._lineages = lineages
         self._entry = entry_of(transaction.databases, machine)
-        # A step that switches the version sets this, to the changes that it makes to the agreed
-        # versions of commands. Only old logs have any.
+        # None unless this step switches the version. The cluster's *agreement* lists the version of
+        # each command, and this dict has the switch's changes to it. Only old logs have any.
         self._commands: dict[str, Any] | None = None
 
     def apply(self, serial: int, step: str, *arguments: Any) -> None:
@@ -71,11 +75,13 @@ class MigrationSteps:
         if serial != before.serial or not hasattr(self, step):
             return
 
+        # Writes that the leader has run ahead did not see this step, so their results must be void.
         outdate(store)
         lineage = self._lineages.get(self._machine)
         usable = lineage and (lineage.active, lineage.conflict)
         after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
-        store.outcome.add([after.version, after.converting])  # whether the step took effect
+        # Nodes compare this digest, and so notice if the step has had another effect on one.
+        store.outcome.add([after.version, after.converting])
         self._databases.change(
             MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
         )
@@ -126,6 +132,7 @@ class MigrationSteps:
         def put(store: Store) -> None:
             for name, old, new in zip(items[::3], items[1::3], items[2::3], strict=True):
                 if is_unchanged(store.data.get(name), old):
+                    # Unlike an assignment, `keep` preserves the item's deadline.
                     store.data.keep(name, new)
 
         self._databases.change(store_name, MIGRATE, put)
@@ -204,6 +211,8 @@ class MigrationSteps:
                 name, stored = spare.data.popitem()
                 if name in store.data:  # or else it was removed after it was converted
                     store.data.keep(name, stored)
+            # The share of items that are done. The divisor is never 0, nor less than the items
+            # left.
             return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
 
         cursors = {
@@ -251,6 +260,7 @@ class MigrationSteps:
         """Delete some items of a spare store. Freeing them all at once would stall the node."""
 
         def delete(store: Store) -> bool:
+            # This limits one entry to 8,000 items. The leader repeats the step until all are gone.
             for _ in range(min(len(store.data), 4 * thresholds.migrated_items_max)):
                 store.clear_ttl(store.data.popitem()[0])
             if not store.data:
