@@ -13,6 +13,22 @@ The *program* is the user's code that has made the node. Under a web server, it 
 processes, the *workers*, which share one node (`_server.relay`). A *handler* is a function that
 implements a command. A call is *plain* if it has no timeout, unlike those of `node.retrying(5)`.
 
+More terms
+----------
+- The *serving thread* is the node's thread that executes commands.
+- A *target* is a number that selects a table of handlers. The main table is 0. Futures call this
+  number `worker_offset`, and their words `cmd`, as in pyraft, the library whose API we keep.
+- A *read level*, such as "linearizable" or "local", says how stale a read may be.
+- A machine's *shape* describes its class: its fields, and a `Method` for each command.
+- A *blocking command*, such as BLPOP, waits on the node until there is something to return. Its
+  flag is `waits`. The flag `blocks` is about the caller, whose thread will wait for the answer.
+- A future is *paused* when the last wait for it has timed out or was interrupted, until somebody
+  asks again. Meanwhile its blocking command takes no item, since the caller may be gone. It is
+  *abandoned* when the caller has cancelled it for good. `a.depend_on(b)` passes both states to `b`.
+- An `Answer` wraps a future, and decodes its value to the method's return type.
+- `Unavailable` errors blame the cluster, and not the command. Among them, `Uncertain` means that
+  the command may have run, and those in `SURELY_NOT`, such as TryAgain, that it has not.
+
 Invariants
 ----------
 - A retried write takes effect at most once. All its *attempts* carry the same session and number,

@@ -31,9 +31,9 @@ def decode_answer(reply: object, has_details: bool = True) -> Any:
     if type(reply) is not RawReply:
         return reply
 
-    if reply.error is not None:
+    if reply.error is not None:  # the exception object is still at hand
         return reply.error
-    if reply.details and has_details:
+    if reply.details and has_details:  # an error line as from `error_line`
         return ReplyError(reply.details)
 
     # RESP turns True into "OK" and a Decimal into text, so prefer the form that keeps types.
@@ -52,7 +52,11 @@ def decode_resp(encoded: bytes) -> Any:
 
 
 def error_line(error: BaseException) -> str:
-    """Encode an error, with its classes, attributes and traceback, for `failures.failure_of`."""
+    """Encode an error, with its classes, attributes and traceback, for `failures.failure_of`.
+
+    If there are no such details, the result is just "CODE text". An exception that is not a
+    RaftException is reported as a HandlerError, with only its name and text.
+    """
     if not isinstance(error, RaftException):
         return HandlerError(f"{type(error).__name__}: {text_of(error)}").wire()
     return details_of(error, pack_object) or error.wire()

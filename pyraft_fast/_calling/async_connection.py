@@ -96,6 +96,8 @@ class AsyncConnection(asyncio.BufferedProtocol):
                 self._timer = self._loop.call_later(self._silence, self._check_silence)
         self._waiting += answers
 
+        # Gather commands to save system calls, but send a long burst in parts, so that the node can
+        # begin while the program is still making calls.
         if not self._out:
             self._loop.call_soon(self._write)
         self._out.append(data)
@@ -121,6 +123,8 @@ class AsyncConnection(asyncio.BufferedProtocol):
         if left <= 0:
             self.close(f"no answer within {self._silence:g} s", TimeoutError)
         else:
+            # Look again after `silence` at the latest. If the slow reply has come by then, later
+            # commands must not inherit the extra time from `allow_silence`.
             self._timer = self._loop.call_later(min(left, self._silence), self._check_silence)
 
     def finish(self) -> None:

@@ -30,5 +30,8 @@ def wait_for(answer: Answer[Any]) -> Any:
 def release(thread: threading.Thread, error: RaftException) -> None:
     """Make the call in which a thread is blocked, if any, give up and raise `error`."""
     answer = _ANSWERS.get(thread.ident)
+
+    # `set` returns False if the real answer came first, and the thread then keeps that. Otherwise
+    # we cancel the command too, so that it takes no item on the node.
     if answer is not None and answer.future.set(error):
         answer.cancel()

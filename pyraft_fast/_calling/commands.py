@@ -27,12 +27,16 @@ class CommandCall:
 
         # Data commands, such as SET and LPUSH, are the built-in ones that Lua scripts may call.
         self._is_data_command = is_callable_from_script(self._name)
-        if not self._is_data_command:  # such as a handler, which may take a bool
+
+        # `words_of` turns arguments into text, and refuses a bool. A handler may well have a
+        # parameter of that type, so commands other than data commands get it as 1 or 0.
+        if not self._is_data_command:
             values = tuple(int(value) if isinstance(value, bool) else value for value in values)
         self.words = words_of(values)
 
-        # A record is a list or dict that is stored as a value. It has to pass through the log,
-        # which would refuse other types in it, or turn its tuples into lists.
+        # A record is a list or dict that is stored as one element, as in `call("rpush", "q", {"a":
+        # 1})`. It has to pass through the Raft log, which would refuse other types in it, or turn
+        # its tuples into lists. `is_plain` checks that it has neither.
         if self._is_data_command and not is_plain(self.words):
             raise CommandError(
                 "outside a handler, a record can hold only lists, dicts, str, bytes, bool, None, "
@@ -43,4 +47,7 @@ class CommandCall:
         """Convert the node's reply for the caller. A handler's value stays as it is."""
         if not self._is_data_command:
             return reply
+
+        # Copy the reply, so that the caller cannot change stored data through it. The depth says
+        # where in the reply records may be: 0 for `LPOP q`, and 1 for the list of `LPOP q 5`.
         return plain_reply(reply, record_depth_of(self._name, self.words))

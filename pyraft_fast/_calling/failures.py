@@ -41,16 +41,22 @@ Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are 
 
 
 class HandlerFailed(HandlerError, CommandError):
-    """A handler's exception as a client gets it. Any other ERR reply is a CommandError, too."""
+    """A handler's exception as a client gets it.
+
+    It is also a CommandError, so that a client catches every ERR reply with that one class.
+    """
 
 
 def _ours() -> dict[str, type[RaftException]]:
-    """Our classes that have a code word of their own."""
+    """Map our code words to their classes. The default code, ERR, gives CommandError."""
     known: dict[str, type[RaftException]] = {}
     for value in vars(errors).values():
         if isinstance(value, type) and issubclass(value, RaftException) and "code" in vars(value):
             known[value.code] = value
-    del known[errors.Ask.code], known[errors.Moved.code]  # programs may use these codes, too
+
+    # ASK and MOVED are Redis Cluster's redirections. Leaving them out lets a program use these
+    # codes for its own errors.
+    del known[errors.Ask.code], known[errors.Moved.code]
     return {**known, RaftException.code: CommandError}
 
 
@@ -83,16 +89,19 @@ def failure_of(
     """Turn an error reply into an exception. Without a class for its code it stays a ReplyError.
 
     `module` is where the machine that replied is defined. With `is_own_program`, the reply is for
-    another worker of the node's program, which must get what the node's own worker would.
+    another worker of the node's program, which must get the same class as if the node ran in
+    its own process. `known` is a table from `failures_with`, or `OURS`.
     """
+    # A few of our errors, such as UnknownCommand, share their code and are known by their text.
     refusal = read_refusal(reply)
     if refusal is not None:
         return refusal
 
+    # Split off the details, and then the code word and the space after it.
     reply, details = read_details(reply, partial(unpack_object, script=module))
     message = str(reply)[len(reply.code) + 1 :]
 
-    # The code word gives one class. The details may name those of the original exception.
+    # The code word gives one class. The details may name the original class, and then its bases.
     kind: Any = known.get(reply.code) or _find_class(reply.code, module)
     originals = [] if details is None else _classes(details.classes, known, module)
     if kind is None and is_own_program:
@@ -101,6 +110,7 @@ def failure_of(
     if kind is None:
         return ReplyError(str(reply))
 
+    # `read_failure` finds the name and the text in "handler 'x' failed: KeyError: 'a'".
     raised = read_failure(message) if kind is CommandError else None
     is_other_class = bool(originals) and not issubclass(kind, originals[0])
     if raised is not None:
@@ -121,7 +131,7 @@ def failure_of(
 
     if details is not None:
         _restore(error, details)
-    add_origin(error)
+    add_origin(error)  # a note that names the handler, if the text no longer does
     return error
 
 
@@ -134,7 +144,10 @@ def _instantiate(kind: type[RaftException], message: str) -> RaftException:
 
 
 def _restore(error: RaftException, details: Details) -> None:
-    """Restore an error's details, but let no reply replace its methods or Python's own fields."""
+    """Restore an error's details, but let no reply replace its methods or Python's own fields.
+
+    The attributes that begin with `_blend` are protected too, since `blend` keeps its state there.
+    """
     notes = details.attributes.get("__notes__")
     details.attributes = {
         name: value

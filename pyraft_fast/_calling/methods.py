@@ -5,7 +5,7 @@ Each command has an ordinary signature, so frameworks can inspect it. For exampl
 
     node[Orders]         `MachineCalls` gives a `Calls` proxy, whose methods return awaitables
     node.sync[Orders]    `BlockingCalls` gives a proxy whose methods block
-    ordered calls        `OrderedSender` gives a `Calls` proxy that sends one call at a time
+    node.ordered()       `OrderedSender` gives a `Calls` proxy that sends one call at a time
 
 A proxy only encodes the arguments. Its node or client supplies `ask`, the function that sends them.
 A call is under way as soon as it is made, even if nobody awaits it.
@@ -50,6 +50,9 @@ class Proxy:
 
     def __setattr__(self, name: str, value: object) -> None:
         shape = shape_of(self._kind)
+
+        # These are all the parts of the replicated state; `implicit` fields have no annotation.
+        # Assigning one on a proxy would seem to work, but change nothing in the cluster.
         if name in map(shape.attribute, (*shape.fields, *shape.tables, *shape.implicit)):
             raise AttributeError(
                 f"{self._kind.__name__}.{name} cannot be assigned from outside: call a method "
@@ -86,6 +89,9 @@ def _answer_factory(kind: type[Machine]) -> Callable[..., Answer[Any]]:
 
     During an upgrade, an earlier version of the machine may run the call, and raise its own copy of
     an exception class. `AnswerInRollout` lets the caller catch that as the current class.
+
+    It is needed only if the program keeps earlier versions (`machine_earlier`), and looks for the
+    copies in the top-level packages that define any version.
     """
     packages = {cls.__module__.partition(".")[0] for cls in classes_of(kind).values()}
     return partial(AnswerInRollout, packages) if kind.machine_earlier else Answer
@@ -97,10 +103,12 @@ def _make_method(
     """Build the proxy's function for one method, with the method's name and signature."""
     name = method.name
     answer = method.answer
+
+    # A parameter's `form` is the codec for its type, and `word` encodes one argument with it.
     encoders = [parameter.form.word for parameter in method.parameters]
 
     # A call that passes exactly this many arguments, all by position, needs no binding to the
-    # signature. No call matches -1.
+    # signature. A method with keyword-only parameters always needs it, so it gets -1.
     count = -1 if method.keywords else len(encoders)
 
     def call(*args: Any, **kwargs: Any) -> Answer[Any]:
@@ -110,13 +118,16 @@ def _make_method(
             words = [name]
             for at in range(count):
                 words.append(encoders[at](args[at]))
+
+        # Pass on the OpenTelemetry context, if the program has imported that library. PROGRAM marks
+        # a call as made in this process.
         traceparent = current_trace() if TRACE_MODULE in sys.modules else None
         return make_answer(ask(machine_call(words, PROGRAM, traceparent)), answer)
 
     call.__name__ = method.function.__name__
     call.__doc__ = method.function.__doc__
     call.__signature__ = method.signature  # type: ignore[attr-defined]
-    mark_coroutine_function(call)
+    mark_coroutine_function(call)  # so that frameworks await its result
     return call
 
 
@@ -168,6 +179,7 @@ class _BlockingProxy(Proxy):
 
         def wait(*args: Any, **kwargs: Any) -> Any:
             if may_block:
+                # Register the wait, so that it can be ended if this thread must stop.
                 return blocked_threads.wait_for(call(*args, **kwargs))
             return call(*args, **kwargs).get(None)
 
@@ -181,8 +193,8 @@ class _BlockingProxy(Proxy):
 class OrderedSender:
     """Sends each call when the one before it is answered. Any thread may use it.
 
-    If the cluster fails a call, the calls that are queued behind it are not executed. A command's
-    own error does not affect them.
+    If a call fails with Unavailable, the calls that are queued behind it are not executed, since
+    they may depend on it, or overtake it. A command's own error does not affect them.
     """
 
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
@@ -225,6 +237,7 @@ class OrderedSender:
                 continue
 
             try:
+                # `ask` may change the words, so it gets a copy that keeps their trace context.
                 sent = self._ask(with_words(call.cmd, list(call.cmd)))
             except BaseException:  # A signal handler has raised. Do not leave the queue stuck.
                 sent = Future(call.cmd)
@@ -257,7 +270,7 @@ class OrderedSender:
             if isinstance(sent.value, Unavailable):
                 skipped, self._queue = self._queue, skipped
             following = self._queue[0] if self._queue else None
-        call.follow(sent, lambda value: value)
+        call.follow(sent, lambda value: value)  # takes over its value and traceback
         for other in skipped:
             other.set(TryAgain(f"not executed, because an earlier call failed: {sent.value}"))
         return following

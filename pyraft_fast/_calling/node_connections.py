@@ -75,7 +75,7 @@ class NodeConnection:
         self.is_open = True
         self.is_shared = False  # the relay loop reads it
         self.was_read = True  # since the last sweep
-        self.calls: dict[int, PendingCall] = {}
+        self.calls: dict[int, PendingCall] = {}  # those in flight, by the number of their attempt
         self._socket = connection
         # Other threads may use the descriptor even after `close`, so it stays open until this
         # object is collected. `__del__` would not do: in a reference cycle, the socket's own
@@ -84,7 +84,7 @@ class NodeConnection:
         self._pool = pool
         self._reader = FrameReader()
         self._numbers = count()
-        self._messages: deque[bytes] = deque()
+        self._messages: deque[bytes] = deque()  # encoded, and waiting for the next frame
         self._unsent = memoryview(b"")  # the rest of a partly written frame
         self._is_flush_due = False
         self._writing = threading.Lock()
@@ -93,6 +93,7 @@ class NodeConnection:
             self._in_loop(loop.add_reader, self.fd, self._on_readable)
 
     def _in_loop(self, function: Callable[..., object], *arguments: object) -> None:
+        """Call a function in the thread of `loop`: at once if we are in it, and otherwise soon."""
         if self.loop is loop_or_none():
             function(*arguments)
         elif self.loop is not None:
@@ -117,6 +118,8 @@ class NodeConnection:
         call.transport = self
         self.calls[call.number] = call
         self._messages.append(packed)
+
+        # The node assumes that a new attempt has a waiting caller, so tell it if this one has none.
         if call.is_paused or call.is_abandoned:
             self.interest_changed(call)
 
@@ -140,6 +143,9 @@ class NodeConnection:
     def flush(self) -> None:
         """Write as much as the socket takes. If another thread is writing, that one does it."""
         self._is_flush_due = False
+
+        # We test again after releasing the lock. A thread that has added a message meanwhile could
+        # not get the lock, and relies on us to send it.
         while (self._messages or self._unsent) and self._writing.acquire(False):
             try:
                 self._write()
@@ -210,8 +216,11 @@ class NodeConnection:
             except OSError:
                 data = b""
             if not data:
+                # The next read will find the end again, if there are messages to deliver first.
                 return messages or None
             messages += self._reader.feed(data)
+
+            # Read on only in the middle of a large frame, so that no answer is held back.
             if len(data) < READ_BYTES or messages:
                 return messages
 
@@ -230,13 +239,13 @@ class NodeConnection:
                 self.flush()
                 poller.register(self.fd, select.POLLIN | (select.POLLOUT if self._unsent else 0))
                 left = until - time.monotonic()
-                self.was_read = True
+                self.was_read = True  # the sweep need not help
                 if poller.poll(1000 * min(max(left, 0.0), POLL_SECONDS)):
                     self.receive()
                 if left <= 0:
                     break
         except BaseException:  # from a signal handler
-            call._give_up()
+            call._give_up()  # pauses the call, since its caller no longer waits
             raise
         return None if timeout is None else until - time.monotonic()
 
@@ -273,7 +282,10 @@ class NodeConnections:
 
     def __init__(self, connect: Callable[[], socket.socket]) -> None:
         self.why_not_ready: str | None = "it is starting"  # None while the node takes calls
-        self.has_missed_node = False  # a call has failed because the node was not ready
+
+        # True once a call has failed because the node was not ready. During a web server's reload,
+        # a new worker then asks the old one to give up the node without further delay.
+        self.has_missed_node = False
         self._connect = connect
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
@@ -288,9 +300,13 @@ class NodeConnections:
         """Make an attempt. With `blocks`, this thread is about to wait for the answer."""
         loop = loop_or_none()
         try:
+            # These are the cases in the module's table: the pool, the shared connection, and that
+            # of the caller's loop.
             if blocks and not call.operation.kind.waits and self._has_room():
                 self._pooled().send(call, message, False)
             elif loop is None or blocks or loop is self._loop:
+                # The relay loop delivers this answer. With this mark, a wait in that loop's own
+                # thread raises an error instead of hanging.
                 call.resolver_thread_id = self._thread
                 self._connection_of(self._loop).send(call, message, False)
             else:

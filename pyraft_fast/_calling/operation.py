@@ -52,8 +52,10 @@ from pyraft_fast.errors import (
 from pyraft_fast.machines._classes.shape import Method
 
 TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
-SILENCE_SECONDS: Final = 5.0  # a healthy node replies within half of this
-# How long a plain call waits for a node. It is less than the default timeout of `Answer.get`.
+# A client leaves a node that is silent for this long. A healthy one replies within half of it.
+SILENCE_SECONDS: Final = 5.0
+# How long a plain call waits for another worker to take over the node. It is less than the default
+# timeout of `Answer.get`, so that the caller gets our error, which says if the write may have run.
 TAKEOVER_SECONDS_MAX: Final = 8.0
 # The envelope's deadline for a plain write. It is long, so that a busy cluster only delays it.
 PLAIN_WRITE_SECONDS: Final = 600.0
@@ -63,8 +65,9 @@ PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles eac
 PAUSE_SECONDS_MAX: Final = 0.5
 # The longest pause while no process has the node. It is short, since a check sends no request.
 TAKEOVER_PAUSE_SECONDS: Final = 0.05
-# A probe that gets one of these has not found a stored answer. The last two come from nodes of
-# release 0.7, which check a probe like any other write.
+# A probe that gets one of these has not found a stored answer. Forgotten means that the cluster has
+# discarded it. The last two come from nodes of release 0.7, which check a probe's memory and
+# permissions like those of any other write.
 NOT_STORED: Final = (TooLate, Forgotten, OutOfMemory, NoPerm)
 
 
@@ -72,9 +75,9 @@ class CommandKind(NamedTuple):
     """The properties of a command that decide how it is sent."""
 
     is_write: bool = False
-    is_read: bool = False  # if neither, the command is about the node itself
+    is_read: bool = False  # if neither, it may have effects but gets no envelope, like CONFIG SET
     waits: bool = False  # it may block indefinitely
-    key_at: int = 0  # the position of its first key, if that is fixed
+    key_at: int = 0  # the position of its first key, or 0 if that is not fixed
     may_repeat: bool = True  # it may be retried even if an earlier attempt may have run
     method: Method | None = None  # if it is a call to a machine
     module: str = ""  # where that machine is defined
@@ -131,14 +134,15 @@ class Operation:
         self._made_at = now
         self._sent_at = now
         self._is_in_doubt = False  # an attempt may have taken effect
-        self._is_probe_due = False
-        self._is_probe_sent = False
+        self._is_probe_due = False  # attempts are probes until one gets a definite reply
+        self._is_probe_sent = False  # the attempt in flight is a probe
         self._last_error: BaseException | None = None
 
     def envelope(self, now: float) -> list[Any]:
         """The words that go before the command in an attempt that is sent now.
 
-        A write keeps its first deadline, but a blocking one gets a new one.
+        A write keeps its first deadline. A blocking one gets a new one for each attempt, since it
+        may rightly have waited beyond the old one.
         """
         self._sent_at = now
         if not self.kind.is_write:
@@ -163,7 +167,7 @@ class Operation:
         return make_envelope(session.name, session.number, session.until_ms)
 
     def left(self, now: float) -> float:
-        """Seconds until the timeout."""
+        """Seconds until the timeout. It is never 0, which would make a socket non-blocking."""
         return max(0.001, self.deadline - now)
 
     def restart_timeout(self, now: float) -> None:
@@ -208,7 +212,8 @@ class Operation:
             self._is_probe_due = False
             return self._next_attempt(now, has_no_node)
 
-        # A plain call has no deadline, and is retried only if it gets one here.
+        # A plain call has no deadline, and is retried only if it gets one here: when its node is
+        # moving to another worker, or after a mistaken TOOLATE.
         is_too_late = self._is_too_late_by_mistake(error, now)
         if (has_no_node or is_too_late) and self.deadline == inf:
             self.restart_timeout(now)
@@ -254,19 +259,23 @@ class Operation:
         """
         if type(error) is not TooLate:
             return False
-        if self.kind.waits:  # It has been blocked for longer than the cluster allows.
+        if self.kind.waits:  # It has merely been blocked beyond its envelope's deadline.
             return True
         if self._session is None or now >= self._session.until:
             return False
 
         # By our clock, the deadline has not passed, so our estimate of the cluster's clock is
-        # behind. A local read of that clock on an idle node can cause this. Take a new sample.
+        # behind. That can happen at the read level "local", where an idle node reports an old
+        # time. Take a new sample.
         self._session.until_ms = 0
         self.clock.forget()
         return True
 
     def _was_blocked(self, now: float) -> bool:
-        """Whether a blocking command's attempt has waited for long. Each attempt counts once."""
+        """Whether a blocking command's attempt lasted so long that it must have been waiting.
+
+        We reset `_sent_at`, or each later failure to connect would restart the timeout again.
+        """
         sent_at, self._sent_at = self._sent_at, inf
         return self.kind.waits and now - sent_at > SILENCE_SECONDS
 
@@ -275,6 +284,8 @@ class Operation:
         rounds = self.tries - member_count
         if rounds < 0:
             return 0.0
+
+        # The exponent is limited only to keep the number from overflowing a float.
         longest = min(PAUSE_SECONDS_MAX, PAUSE_SECONDS * 2 ** min(rounds, 10))
         return float(longest * random.uniform(0.5, 1.0))
 
@@ -304,7 +315,7 @@ class Operation:
 
     @property
     def name(self) -> str:
-        """The command, for messages."""
+        """The command's name for messages, without the version in a name like `orders.add@2`."""
         return str(self.words[0]).partition("@")[0][:100] if self.words else "a command"
 
     def _may_have_happened(self, is_in_flight: bool = False) -> bool:

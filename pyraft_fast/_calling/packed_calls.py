@@ -6,7 +6,7 @@ records. So our client packs them with msgpack, which keeps their types.
 After `CLIENT SETINFO CALLS PACKED`, a command is the name of a machine's command and one msgpack
 string with its arguments, optionally inside RAFT.ONCE and followed by an OpenTelemetry
 `traceparent`. A reply is one msgpack string, or an error. Once it is unpacked, a call passes the
-same checks as any client's command (`_commands.gate`).
+*gate* (`_commands.gate`), which checks each command of any client before it may run.
 """
 
 from __future__ import annotations
@@ -33,14 +33,18 @@ MACHINE: Final = Source.MACHINE
 
 
 class FoundCommand(Protocol):
-    """The parts of the server's `BoundCommand` that `unpack_call` reads."""
+    """The parts of the server's `BoundCommand` that `unpack_call` reads.
+
+    That is a command as the node has looked it up. Its `refusal` is the error that every call of it
+    gets, if there is one. `spec.source` says whether it belongs to a machine.
+    """
 
     @property
     def refusal(self) -> RaftException | None: ...
 
     @property
     def whole(self) -> FoundCommand:
-        """The command itself, or the one that makes the attempts of a blocking command."""
+        """The real command. It differs from `self` if that only wraps a blocking command."""
 
     @property
     def spec(self) -> CommandSpec: ...
@@ -63,6 +67,8 @@ def unpack_call(words: list[str], find: Callable[[str], FoundCommand | None]) ->
         raise CommandError("this connection carries only calls to machines")
 
     try:
+        # Decode only the outer list (depth 1). Lists and records in it become `PackedArgument`s,
+        # whose bytes can go into the log as they are.
         arguments = unpack_words(raw(packed), 1)
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments are not valid msgpack: {error}") from None
@@ -75,6 +81,7 @@ def unpack_call(words: list[str], find: Callable[[str], FoundCommand | None]) ->
         if type(argument) is bytes and argument.startswith(PREPARED):
             arguments[at] = text(argument)
 
+    # REMOTE marks a call from another process, whose caller may retry it on another node.
     traceparent = checked_trace(trace[0]) if trace else None
     return machine_call([*envelope, name, *arguments], REMOTE, traceparent)
 
@@ -82,13 +89,14 @@ def unpack_call(words: list[str], find: Callable[[str], FoundCommand | None]) ->
 def pack_reply(value: Any, has_details: bool, shows_traceback: bool) -> Any:
     """Return an answer as msgpack, or an error as an exception for the RESP encoder.
 
-    With `has_details`, an error carries what `failures` needs to rebuild it.
+    With `has_details`, an error carries the classes and attributes from which the client rebuilds
+    it, and with `shows_traceback` its traceback too.
     """
-    if value is NO_REPLY:
+    if value is NO_REPLY:  # nothing is to be sent now
         return value
-    if type(value) is PackedAnswer:
+    if type(value) is PackedAnswer:  # it is msgpack already
         return value.data
-    if type(value) is RawReply:
+    if type(value) is RawReply:  # it is in Redis' protocol, as RAFT.ONCE has stored it
         value = decode_answer(value, has_details)
 
     if isinstance(value, RaftException):

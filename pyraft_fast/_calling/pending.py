@@ -31,7 +31,8 @@ IN_FLIGHT_MAX: Final = 1000  # writes in flight, and as many reads
 # A connection writes to its socket once it has gathered this many calls. If it waited for all of a
 # burst, the node would idle while the program makes them, and the program while the node runs them.
 GATHERED_MAX: Final = 16
-# Timers are never cancelled. They are kept short, so that none outlives the last call for long.
+# The longest delay of a timer. Timers are never cancelled, so a long one would keep its sender and
+# the timer thread alive well after the last call.
 ARMED_SECONDS_MAX: Final = 1.0
 # The least pause between two scans for timeouts, per call: 10,000 calls are scanned every 0.1 s.
 SCAN_SECONDS: Final = 0.00001
@@ -44,7 +45,7 @@ class CallTransport(Protocol):
         """The caller of a blocking command has paused, resumed or abandoned it."""
 
     def wait_for(self, call: PendingCall, timeout: float | None) -> float | None:
-        """A thread is about to block on a call, and may read for it. Returns the time left."""
+        """Let the thread that waits for `call` read the socket. Returns the rest of `timeout`."""
 
 
 class PendingCall(Future):
@@ -59,6 +60,8 @@ class PendingCall(Future):
         self.number = 0  # the id of the current attempt on its connection
         self.queue: SendQueue | None = None  # where the call waits, or holds a place
         self._sender = sender
+
+        # `_is_sent` is True while an attempt is in flight, and `_is_late` once time is up.
         self._is_sent = self._is_late = False
 
     # For transports
@@ -86,6 +89,8 @@ class PendingCall(Future):
         self.transport = None
         self._is_sent = False
         if isinstance(outcome, BaseException):
+            # If the attempt ran in this process, `_source` is its future, which knows where the
+            # program has raised the error.
             self._take_traceback(self._source)
             self.finish(outcome)
         else:
@@ -177,6 +182,9 @@ class SendQueue:
                 self._free_places += 1
                 return None
             call = next(iter(self.waiting))
+
+            # Keep the time that the call has gained in the queue. `PendingCall.deadline` adds that
+            # only while the call is in `waiting`, so this must come before we remove it.
             call.operation.extend_deadline_from(self.answered_at)
             del self.waiting[call]
             return call
@@ -228,6 +236,7 @@ class Sender:
             queue.answered_at = self.clock.time()
         following = queue.release()
         if following is not None:
+            # Sending it right here could recurse through the whole queue, if calls end at once.
             self.send_later(following, 0.0)
 
     def _watch_deadline(self, call: PendingCall) -> None:
@@ -250,11 +259,11 @@ class Sender:
 
     def _expire(self, armed_at: float) -> None:
         """Time out the overdue calls, and set the timer for the earliest of the others."""
-        if armed_at != self._armed_at:  # an earlier timer has replaced this one
+        if armed_at != self._armed_at:  # a timer for an earlier deadline has replaced this one
             return
 
         self._armed_at = earliest = inf
-        now = max(self.clock.time(), armed_at)
+        now = max(self.clock.time(), armed_at)  # an event loop may fire a little early
         calls = list(self._watched)
         for call in calls:
             deadline = call.deadline()

@@ -62,7 +62,13 @@ class RemoteOwner(Protocol):
 
 
 class ProgramEngine(Protocol):
-    """The parts of `_server.process.engine.Engine` that calls use."""
+    """The parts of `_server.process.engine.Engine` that calls use.
+
+    `elsewhere` returns the node if another process runs it, and otherwise None. `in_handler` tells
+    whether this thread is executing a command. `submit` sends a command to wherever the node is,
+    and `submit_here` always to this process. `submit_read` is for a machine's read, which it may
+    run in the caller's thread; `may_wait` is True for a blocking one.
+    """
 
     @property
     def remote(self) -> object:
@@ -76,7 +82,10 @@ class ProgramEngine(Protocol):
 
 
 class TableHolder(Protocol):
-    """An entry of `node.worker_map`: pyraft's `Worker`, which is a set of handlers."""
+    """An entry of `node.worker_map`: pyraft's `Worker`, which is a set of handlers.
+
+    The map's keys are targets. Despite the name, these are not a web server's workers.
+    """
 
     @property
     def table(self) -> Table: ...
@@ -102,6 +111,7 @@ class ProgramHost(Protocol):
 
 
 def _call_command(send: Ask, values: tuple[object, ...]) -> Answer[Any]:
+    """Send a handler's or a built-in command. `CommandCall.take` will convert its reply."""
     command = CommandCall(values)
     return Answer(send(command.words), command)  # type: ignore[arg-type]  # it needs only `take`
 
@@ -125,7 +135,8 @@ class BlockingRetryingCalls(BlockingCalls):
 class RetryingCalls(MachineCalls):
     """A node's commands, for calls that are retried: `node.retrying(5)[Orders].add("a")`.
 
-    `ask` sends the commands of machines, and `retry` all others.
+    `ask` sends the commands of machines, and `retry` all others. `find` raises if the node does not
+    have a machine.
     """
 
     sync: BlockingRetryingCalls
@@ -190,8 +201,8 @@ class ProgramSender(Sender):
 
     def __init__(self, node: ProgramHost, clock: LoopClock | None = None) -> None:
         self.node = node
-        self._given_clock = clock
-        self._kinds: dict[str, CommandKind] = {}
+        self._given_clock = clock  # a test cluster passes its simulated clock
+        self._kinds: dict[str, CommandKind] = {}  # a cache, for the commands of machines
         self.sessions = Sessions(keeps_types=True)
         self.cluster_clock = ClusterClock()
         self._start_anew()
@@ -212,7 +223,8 @@ class ProgramSender(Sender):
         machines = self.node.machines
         method = machines.methods[name]
 
-        # The pinned name includes our version of the machine, as in `orders.add@2`.
+        # The pinned name includes our version of the machine, as in `orders.add@2`. A node on which
+        # the command has another meaning then refuses it.
         words[0] = machines.pinned_names[name]
 
         if timeout is None and (engine.remote is None or engine.elsewhere() is None):
@@ -220,13 +232,14 @@ class ProgramSender(Sender):
                 return engine.submit(words)
             return engine.submit_read(words, level, method.waits)
 
-        # Let the engine decide whether a handler may write. A later attempt would come from the
-        # timer thread, and escape that check.
+        # A handler that is running a read or a write must not submit a write. The engine refuses
+        # that by looking at the calling thread, so a retry from the timer thread would get through.
         if method.is_write and engine.in_handler():
             return engine.submit(words)
 
         kind = self._kinds.get(name)
         if kind is None:
+            # A lineage holds all versions of one machine, and `shape.kind` is a version's class.
             release = machines.versions.lineages[name.partition(".")[0]].newest
             kind = self._kinds[method.name] = kind_of(release.shape.kind, method)
         call = self._new_call(words, kind, timeout, 0)
@@ -237,8 +250,9 @@ class ProgramSender(Sender):
         """Send a handler's or a built-in command, and retry it for `timeout` seconds."""
         engine = self.node.engine
         words = self._with_real_name(words, 0)
-        # A misspelt name should fail at once. A handler's write must be refused, but a later
-        # attempt would come from another thread, and pass.
+
+        # Two cases get no retries. A misspelt name should fail at once. And the engine must see a
+        # handler's call in the handler's own thread, as in `ask`.
         is_unknown = self.node.worker_map[0].table.resolve(words[0]) is None
         if is_unknown or engine.in_handler():
             return engine.submit(words, 0, blocks)
@@ -277,12 +291,13 @@ class ProgramSender(Sender):
         if spec is None:
             return CommandKind(is_read=True)
 
-        # A program that sends RAFT.ONCE itself manages its own sessions, so add no envelope.
+        # A program that sends RAFT.ONCE or RAFT.END manages its own sessions, so add no envelope.
         if not target and spec.name in (ONCE, END):
             return CommandKind(waits=self._kind_in_table(inner_command(words), 0).waits)
 
-        # RAFT.ONCE can wrap only logged commands of the main table. Nothing would keep these others
-        # from running twice.
+        # A `logged` command is a write, which goes through the Raft log. A `local` one acts on one
+        # node or connection. RAFT.ONCE can wrap only logged commands of the main table, so the
+        # others here must not be sent again once they may have run.
         if spec.local or (spec.logged and target):
             return CommandKind(waits=spec.is_blocking, may_repeat=False)
         return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
@@ -329,8 +344,9 @@ class ProgramSender(Sender):
         if remote is not None and remote.connections.why_not_ready is not None:
             call.failed(remote.connections.no_node(), has_no_node=True)
         elif operation.kind.is_write and now > self.cluster_clock.sampled_at + SAMPLE_SECONDS:
-            # The envelope's deadline needs a recent sample of the cluster's clock. A thread that is
-            # about to block would not read the answer to that, so the timer thread asks instead.
+            # The envelope's deadline needs a recent sample of the cluster's clock. If this thread
+            # has an event loop, the sample would arrive on that loop's connection, which it cannot
+            # read while it blocks. So the timer thread asks instead.
             if blocks and remote is not None:
                 self.send_later(call, 0.0)
             else:
@@ -340,6 +356,7 @@ class ProgramSender(Sender):
         elif remote is None:
             self._send_here(call, operation.envelope(now))
         elif call.packed is None:
+            # In both kinds of message, the connection replaces the 0 with the attempt's number.
             level = None if call.level is None else str(call.level)
             message = [CALL, 0, operation.envelope(now), write_call(call.cmd), level]
             remote.connections.send(call, message, blocks)
@@ -352,6 +369,8 @@ class ProgramSender(Sender):
         sent = self.clock.time()
         sampling = self.node.engine.submit(["RAFT.CLOCK"])
         call.depend_on(sampling)
+
+        # This names the thread that will answer. A wait in that thread raises instead of hanging.
         call.resolver_thread_id = sampling.resolver_thread_id
         sampling.add_done_callback(partial(self._sampled, call, sent))
 
@@ -379,6 +398,7 @@ class ProgramSender(Sender):
         kind = call.operation.kind
         value = attempt.value
         if kind.is_write:
+            # RAFT.ONCE returns the answer as it has stored it: encoded, and an error maybe as text.
             value = decode_answer(value)
             if type(value) is ReplyError:
                 value = failure_of(value, OURS, kind.module, is_own_program=True)

@@ -41,7 +41,7 @@ from pyraft_fast.machines._machines import Machines
 logger = get_logger(__name__)
 
 M = TypeVar("M", bound=Machine)
-PROGRESS_ITEMS: Final = 4096
+PROGRESS_ITEMS: Final = 4096  # items between two updates of the progress line
 
 
 @contextmanager
@@ -77,7 +77,7 @@ def _restore(
 
     A replay may run the user's program, so it gets a process of its own. Raises StorageError.
     """
-    flags = ["-i", "copy", "--dir", folder]
+    flags = ["-i", "copy", "--dir", folder]  # "copy" is a node id, and part of the file's name
     if program:
         flags += ["--program", program]
     if until is not None:
@@ -104,10 +104,13 @@ def spooled(pieces: Iterable[bytes]) -> Iterator[str]:
 
 
 def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
-    """Load the catalog, and each store whose name `is_wanted`. Raises StorageError."""
+    """Load the catalog, and each store whose name `is_wanted`. Raises StorageError.
+
+    The result is an empty main store, whose `databases` hold them. MACHINES is the catalog's name.
+    """
     meta = read_meta(path)
     main = Store()
-    main.begin(meta.time_ms)
+    main.begin(meta.time_ms)  # items expire by the time of the backup, not by today's
 
     # In the file, a DATABASE item names the store to which the following items belong.
     store = None
@@ -121,6 +124,8 @@ def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
             if count % PROGRESS_ITEMS == PROGRESS_ITEMS - 1:
                 progress.show(f"loading: {count + 1:,} items", count, meta.keys)
 
+    # The agreement has the cluster's *level*: the version of pyraft-fast's rules that its nodes had
+    # agreed to follow. We must read the data by the same rules.
     if meta.agreement:
         main.agree(read_agreement(meta.agreement))
     return main
@@ -153,14 +158,22 @@ def read_copy(
 def _migrate(machines: Machines, store: Store) -> None:
     """Apply the log entries with which a cluster would bring the data to the newest classes."""
     versions = machines.versions
-    level = max(store.level, LEVEL_MIN)  # the version of our own rules that the data follow
+
+    # Levels below LEVEL_MIN take no new writes, so older data must rise to it to be migrated.
+    level = max(store.level, LEVEL_MIN)
+
+    # A lineage holds all versions of one machine.
     for lineage in versions.in_order():
         for words in versions.local_entries(lineage):
-            if not is_converting(store):  # The level rises only once a conversion is over.
+            # The backup may have been made while items were being converted to a new version. That
+            # conversion must finish under the rules with which it began.
+            if not is_converting(store):
                 store.agree(store.agreement._replace(level=level))
             versions.apply(None, words)
 
-            # The step `filled FIELD FLAG` ends the filling in of a new field's defaults.
+            # From position 3 on, an entry holds a step and its arguments. `filled FIELD FLAG` says
+            # that the missing defaults in FIELD have been stored. FLAG is set if they may differ
+            # from one run to the next, as generated ids do.
             has_made_up_defaults = words[3] == "filled" and words[5]
             if has_made_up_defaults:
                 logger.warning(
@@ -183,7 +196,8 @@ def _seal(machine: Machine) -> None:
     def read(method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         try:
             return method(*args, **kwargs)
-        except NothingYet as waiting:  # nothing will ever change
+        except NothingYet as waiting:
+            # The read wants to wait for a change. None will come, so answer as after its timeout.
             return waiting.otherwise
 
     for name, method in shape_of(type(machine)).methods.items():
@@ -197,7 +211,9 @@ def _seal(machine: Machine) -> None:
 def _reading(machine: M) -> Iterator[M]:
     """Keep a read transaction open, so that the block can use the machine's fields directly."""
     transaction = machine._work
-    transaction.is_snapshot = True
+    transaction.is_snapshot = True  # or it would keep the decoded values until the block ends
+
+    # The two flags say that it may neither write nor wait.
     transaction.begin(f"a snapshot of {machine.machine_name}", False, False)
     try:
         yield machine

@@ -14,11 +14,11 @@ keeps Python's types. INTEREST keeps a BLPOP from taking an element that nobody 
 
 From the node, in any order:
 
-    PLAIN NUMBER DATA        the answer of a machine
+    PLAIN NUMBER DATA        the answer of a machine, as ordinary msgpack
     OBJECTS NUMBER PACKED    any other answer
     RESP NUMBER BYTES        an answer that cannot be packed, as a Redis client would get it
     ERROR NUMBER LINE        an error, encoded by `answers.error_line`
-    LEAVING NUMBER LINE      an error because the node stops here; retry once it has moved
+    LEAVING NUMBER LINE      an error because this process gives up the node; another may take it
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def write_call(call: Words) -> list[Any]:
 
 
 def read_call(words: list[Any]) -> MachineCall:
-    """The reverse of `write_call`."""
+    """Reverse `write_call`, and mark the call as REMOTE: made by another process."""
     head = words[0]
     if type(head) is Traced:
         return machine_call([head.name, *words[1:]], REMOTE, checked_trace(head.traceparent))
@@ -61,7 +61,7 @@ def read_call(words: list[Any]) -> MachineCall:
 def unpack_requests(frame: bytearray) -> Any:
     """Decode a worker's frame, but leave lists and records among a call's arguments packed.
 
-    The log takes their bytes as they are. They lie at depth 3: frame, message, WORDS.
+    The Raft log takes their bytes as they are. They lie at depth 3: frame, message, WORDS.
     """
     return unpack_words(bytes(frame), 3)
 
@@ -74,6 +74,8 @@ def answer_message(number: int, answer: PackedAnswer) -> bytes:
 def frame_of(messages: list[bytes]) -> bytes:
     """Join messages that `pack_plain` has encoded."""
     body = b"".join(messages)
+
+    # The length counts everything after itself, including the 5 bytes of the array's head.
     return HEAD.pack(len(body) + HEAD.size - LENGTH.size, ARRAY, len(messages)) + body
 
 

@@ -15,6 +15,14 @@ The node's *engine* (`_server.process.engine`) runs the serving thread, which ex
 the worker processes of a web server *share* a node, only one process starts its engine, and the
 others call that one (`_server.relay`). A *dedicated* process is one that is started just for this.
 
+The process that runs a shared node *owns* it. If it exits, another one *takes the node over*. In a
+*reload*, a web server replaces its workers with new ones. Raft itself runs in a child of the owner,
+the *consensus process*. *Leader tasks* are functions of the program that run only while its node
+leads, and *services* are objects that start and stop with the node, such as extra servers.
+
+`shutdown_flag` is set from the request to stop until the next start. The event `_stopped` is set
+before the first start, and again once a shutdown is complete.
+
 `start` works in its caller's thread. `shutdown` may be called anywhere, even in a signal handler or
 the serving thread, so it leaves the work to a new thread. A stopped node may be started again.
 

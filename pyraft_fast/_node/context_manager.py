@@ -3,7 +3,8 @@
 The block starts once the node can answer commands. However the block exits, the node has shut down
 cleanly afterwards. Unless the program handles SIGTERM and SIGHUP itself, they interrupt the block
 with an exception, as Ctrl-C does, and the program exits with status 0. If it does handle SIGTERM or
-Ctrl-C, they still end the wait for the node.
+Ctrl-C, we stop waiting for the node to start once its handler has run (`after_own_handlers`). Such
+a handler often only sets a flag, which the program cannot look at while we keep it waiting.
 
 Slow steps run in a thread, so nothing here blocks the event loop.
 """
@@ -39,9 +40,10 @@ SelfT = TypeVar("SelfT", bound="NodeContextManager")
 class _WithBlock:
     """The state of the `with` block that a program runs its node in."""
 
+    # Closing this stack restores the signal handlers that we have replaced.
     signals: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
     starting: Future | None = None  # the start, which runs in another thread
-    coroutine: asyncio.Task[object] | None = None
+    coroutine: asyncio.Task[object] | None = None  # the task that runs an `async with` block
     is_lifespan: bool = False  # the block is the one in `lifespan`
     is_waiting: bool = False  # the block is in `wait_stopped`
     is_signalled: bool = False  # a signal has asked the block to exit
@@ -88,10 +90,12 @@ class NodeContextManager(Lifecycle):
         def end() -> None:
             loop.call_soon_threadsafe(self._interrupt_with_block)
 
+        # `polling` wakes an idle loop regularly, so that Python gets to run signal handlers.
         self._with_block.signals.enter_context(polling(loop))
         self._with_block.signals.enter_context(on_signals(end, STOP_SIGNALS))
 
-        # This inspects the caller's stack, which the new thread cannot see.
+        # This finds the program's modules on the caller's stack, in case a dedicated process has to
+        # import them. The new thread could not see that stack.
         self._note_request()
         starting = self._with_block.starting = in_thread(
             self._start_and_wait, f"pyraft-start-{self.nid}"
@@ -111,16 +115,22 @@ class NodeContextManager(Lifecycle):
         with after_own_handlers(lambda: soon(loop, is_over.set)):
             await is_over.wait()
 
+        # If the start is not done, a signal has ended the wait. A web server has handled that
+        # signal itself and is about to shut down, so an error would only make that look like a
+        # failure.
         if starting.done():
             await starting
-        elif not self._with_block.is_lifespan:  # a server goes on to its ordinary shutdown
+        elif not self._with_block.is_lifespan:
             raise StartError(f"node {self.nid} stopped before it was ready: it was told to stop")
 
     def _start_and_wait(self) -> None:
         """Do the blocking part of `__aenter__`, in a thread of its own."""
         self.start()
         if self._with_block.is_lifespan:
-            self._this_run.is_in_use = False  # `lifespan` sets it once the start has succeeded
+            # While `is_in_use` is set, a failure of the node ends the web server by a signal. Until
+            # the node is ready, an exception reports it instead. `lifespan` then sets the flag
+            # again.
+            self._this_run.is_in_use = False
 
         # uvicorn gives up a reload if a new worker takes 5 s to start. So such a worker does not
         # wait for the node here, and its calls wait instead.
@@ -152,7 +162,8 @@ class NodeContextManager(Lifecycle):
         """Stop the node, which may still be starting."""
         while self._with_block.starting is not None and not self._with_block.starting.done():
             # `start` clears the shutdown flag, so a request that comes too early would be lost.
-            # Wait for a sign that it is past that point.
+            # It is past that point once the engine runs. A shared node may never run its engine
+            # here, so we look at `_stopped`, which `start` clears right after the flag.
             is_sharing = self._this_run.sharing is not None and not self._stopped.is_set()
             if self.engine.running or is_sharing:
                 self.shutdown()
@@ -184,7 +195,10 @@ class NodeContextManager(Lifecycle):
         try:
             async with self:
                 run = self._this_run
-                # A real server handles SIGTERM. Under a test client, it would kill the tests.
+
+                # To end the server, we send SIGTERM to our own process, but only if that has a
+                # handler. A real server has one. Under a test client, the signal would kill the
+                # tests.
                 run.ends_on_sigterm = program_handles_sigterm()
                 run.is_in_use = True
                 if self.shutdown_flag:  # it has stopped since it was ready
@@ -204,6 +218,7 @@ class NodeContextManager(Lifecycle):
         loop = asyncio.get_running_loop()
         self._with_block.is_waiting = True
         try:
+            # `in_asyncio` also replaces the Ctrl-C handler that `asyncio.run` installs.
             with polling(loop), on_signals(self.shutdown, in_asyncio=True):
                 await in_thread(self.join, f"pyraft-join-{self.nid}")
         finally:
@@ -221,4 +236,4 @@ async def _await_shielded(future: Future) -> None:
             cancelled = error
     if cancelled is not None:
         raise cancelled
-    future.get(0)
+    future.get(0)  # raises its error, if it has one

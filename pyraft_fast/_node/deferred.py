@@ -1,8 +1,10 @@
 """A node whose flags are not known yet, so that tools and tests can import its application.
 
-A web application usually makes its node at import, from flags in the environment. A test run or a
-management command imports the same module without those flags. It gets this node, with a
-placeholder for its id and address, and the missing flags are an error only if it is started.
+A web application usually makes its node at import, from flags such as its id and address, which it
+finds in the environment.
+
+A test run or a management command imports the same module without those flags. It gets this node,
+with a placeholder for its id and address. The missing flags are an error only if it is started.
 """
 
 from __future__ import annotations
@@ -29,7 +31,9 @@ class DeferredNode(RaftNode):
         """Read the settings, and start serving. Raises ConfigError if flags are still missing."""
         if self.shutdown_flag:
             self._stopped.wait()  # the previous shutdown is still in progress
-        if self._stopped.is_set():
+        if self._stopped.is_set():  # a running node keeps its settings
+            # The program already refers to this object, so we copy from the new node and drop it.
+            # `args` are the parsed flags, and `ensemble` is pyraft's name for the other members.
             model = self._build()
             for name in ("settings", "args", "nid", "addr", "ip", "port", "ensemble"):
                 setattr(self, name, getattr(model, name))

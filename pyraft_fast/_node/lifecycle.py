@@ -7,8 +7,12 @@ A *run* lasts from `start` until the shutdown is complete. An ordinary node serv
 run. A shared node serves only while this process owns it, so `SharedNode` gets callbacks with which
 to start and stop serving in the middle of a run.
 
-The workers in `worker_map` are pyraft's, and no processes: each is a handler table with a port at
-some offset from the node's. The engine serves the one at offset 0.
+The workers in `worker_map` are not a web server's processes. In pyraft, a `Worker` is a table of
+command handlers, with a port at some offset from the node's. The engine serves the one at offset 0.
+
+`engine.uses_folder` is False only under the `replay` tool, which runs the program with an engine of
+its own. The node must then neither touch its data folder nor be shared. `engine.remote` is set if
+our calls may go to a node in another process.
 """
 
 from __future__ import annotations
@@ -80,14 +84,17 @@ class _Run:
 
     modules: list[str]  # the program's modules that have made and started the node
     is_requested: bool = False  # the program has asked for a start
-    sharing: SharedNode | None = None
+    sharing: SharedNode | None = None  # None unless the node is shared
     # This is set when the start is over, even if it has failed.
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)
     exit_watcher: threading.Thread | None = None  # stops the node when the program exits
     services: Services = dataclasses.field(default_factory=Services)
     shutdown_thread: threading.Thread | None = None  # runs `_shut_down`
     ends_for_all: bool = False  # no other worker may take the node over
-    is_in_use: bool = False  # the start has returned, so no exception can report a failure
+
+    # True once the start has succeeded. Until then, a failure reaches the program as an exception.
+    # From then on, we have to end the web server ourselves.
+    is_in_use: bool = False
     ends_on_sigterm: bool = False  # a web server in this process shuts down cleanly on SIGTERM
 
 
@@ -111,6 +118,9 @@ class Lifecycle(DataView):
     def __init__(self) -> None:
         super().__init__()
         self.logger = get_logger("pyraft_fast")
+
+        # After `_exit.fail`, the process exits with that status. `_exit.see` cancels this, because
+        # the program has learned of the failure and can choose its own status.
         self._exit = Exit()
         self.shutdown_event = threading.Event()
         self._shutdown_lock = threading.RLock()  # a signal handler may interrupt its holder
@@ -118,6 +128,8 @@ class Lifecycle(DataView):
         self._stopped.set()
         self._this_run = _Run(importing.modules_being_imported())
         self._web: Web | None = None
+
+        # A dedicated process is importing the program, and will look for its node in this list.
         if importing.postpone_start is not None:
             importing.imported_nodes.append(self)
 
@@ -128,7 +140,8 @@ class Lifecycle(DataView):
 
     @state.setter
     def state(self, state: str) -> None:
-        # pyraft calls back before it changes the state, so its programs assign it themselves.
+        # pyraft calls `on_leader` and the like before it changes the state, so its programs assign
+        # the new state in those callbacks. Here it has changed already, and that needs no warning.
         if state != self.state:
             self.log_warn(
                 f"ignored node.state = {state!r}: only elections change it. To move the "
@@ -200,8 +213,10 @@ class Lifecycle(DataView):
         if self.engine.running or self.engine.remote is not None:
             return
 
-        check_host()
-        log_level.yield_to_program()
+        check_host()  # refuses to run under eventlet, for example
+        log_level.yield_to_program()  # if the program has set up logging, its level applies
+
+        # `pyraft-fast dev` needs to know which source files to watch, and must not open real data.
         if is_under_dev():
             report_sources()
             if self.engine.uses_folder:
@@ -260,7 +275,7 @@ class Lifecycle(DataView):
         self._stopped.clear()
         self._exit.begin()
         try:
-            if run.sharing is None or run.sharing.enter(run.modules):
+            if run.sharing is None or run.sharing.enter(run.modules):  # True if we are the owner
                 self._serve()
         except BaseException:
             if run.sharing is not None:
@@ -276,8 +291,9 @@ class Lifecycle(DataView):
 
     def _serve(self) -> None:
         """Run the node in this process."""
-        # The program may have filled the store before the first start. Deal with those data now,
-        # because the engine rebuilds the store from the node's files.
+        # The program may have put initial values into `node.data`, the store. Its `version` is 0
+        # until a log entry is applied. If the cluster is new, save the values as its first
+        # snapshot, because the engine rebuilds the store from the node's files.
         if self.engine.uses_folder and not self.store.version:
             keep_first_data(self, self._loaded)
         self.store.clear()
@@ -310,7 +326,12 @@ class Lifecycle(DataView):
         self._supervisor.start()
 
     def _stop_serving(self, withdraw: Callable[[], None]) -> None:
-        """Undo `_serve`. `withdraw` is called once our tasks and services need the node no more."""
+        """Undo `_serve`.
+
+        `withdraw` disconnects this process from a shared node, or tells the other processes that it
+        stops here. It comes after our tasks and services have ended, since they may still make
+        calls.
+        """
         try:
             self._supervisor.stop()
             self._this_run.services.stop()
@@ -330,7 +351,7 @@ class Lifecycle(DataView):
         self._this_run.services = Services()  # the node may come back
 
     def _start_web(self) -> None:
-        """Serve `--http`. This comes first, so that probes can see that the node is starting."""
+        """Serve `--http`. This comes first, so that health checks can see the node starting."""
         if self.settings.http is None:
             return
         from pyraft_fast._server.web.server import Web  # slow to import
@@ -340,10 +361,11 @@ class Lifecycle(DataView):
 
         def start() -> Web:
             web = Web(self.engine, listener)
-            forks.watch(web)
+            forks.watch(web)  # a forked child must not keep its sockets
             web.start()
             return web
 
+        # Under gevent, the page's event loop must be made in a real thread of its own.
         self._web = start_apart(start)
         to_whom = "" if self._web.is_private else ", for everyone who may call INFO"
         self.log_info(f"status page at http://{self.settings.http}/{to_whom}")
@@ -384,7 +406,7 @@ class Lifecycle(DataView):
         if info.get("leader_nid"):
             return ""
 
-        awaited = self.settings.others
+        awaited = self.settings.others  # from the flags, until the node knows its members
         if members := info.get("members"):
             awaited = [
                 (member["nid"], member["addr"]) for member in members if not member.get("up")
@@ -404,6 +426,8 @@ class Lifecycle(DataView):
         # The serving thread gets here after a failure, or for the SHUTDOWN command. Both end a
         # shared node for all workers. A call from any other thread concerns only this process.
         self._this_run.ends_for_all = self.engine.in_loop()
+
+        # If a machine's write has called us, the engine tells the other nodes about that write.
         self.engine.shutdown_asked()
         self._this_run.shutdown_thread = start_thread(
             self._shut_down, f"pyraft-shutdown-{self.nid}", None
@@ -412,6 +436,8 @@ class Lifecycle(DataView):
     def _shut_down(self) -> None:
         run = self._this_run
         sharing = run.sharing
+
+        # A relay client only uses a node that runs elsewhere, and that node is not stopping.
         log = self.log_debug if sharing is not None and sharing.is_relay_client else self.log_info
         log("stopping")
 
@@ -420,10 +446,11 @@ class Lifecycle(DataView):
                 if not run.has_started.is_set():
                     self.engine.stop()  # Do not wait until it has loaded all its data.
                     run.has_started.wait()
-                sharing.stop_takeover()
+                sharing.stop_takeover()  # or this process could become the owner while it stops
             self._stop_serving(sharing.withdraw if sharing is not None else lambda: None)
         finally:
             if sharing is not None:
+                # With a status and a reason, the other processes end too, instead of taking over.
                 sharing.close((self._exit.status, self._exit.reason) if run.ends_for_all else None)
             self._feed.end()
             log("stopped")
@@ -440,6 +467,9 @@ class Lifecycle(DataView):
             return
 
         ends_for_all = run.ends_for_all or sharing.has_ended_for_all
+
+        # A server's master process would replace a worker that exits. So `end_master` sends SIGTERM
+        # to the master, and returns False if it cannot.
         if ends_for_all and sharing.is_worker and end_master():
             self.log_info("the web server ends with its node")
         elif run.ends_on_sigterm and (ends_for_all or self._exit.status):
@@ -496,9 +526,12 @@ class Lifecycle(DataView):
         self.shutdown()
 
     def shutdown_from_log(self, time_ms: int) -> None:
-        """Obey a cluster-wide shutdown in the log, unless the entry predates this start."""
+        """Obey a cluster-wide shutdown in the log, unless the entry predates this start.
+
+        A restarted node replays its log, and would otherwise stop again at the same entry.
+        """
         if time_ms >= self.engine.started_ms:
-            self.engine.stop_with_all()
+            self.engine.stop_with_all()  # the engine will wait for the others' last writes
             self.shutdown()
 
     # Log lines, with pyraft's prefix

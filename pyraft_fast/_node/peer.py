@@ -6,7 +6,7 @@ from pyraft_fast._config.address import parse_address
 
 
 class Peer:
-    """A member's id, address, role letter, term and the index it is known to hold.
+    """A member's id, address, role letter, Raft term, and the last log index it is known to hold.
 
     `state` is the role letter: `l` for leader, `f` for follower, or `c` for candidate.
     """

@@ -1,4 +1,4 @@
-"""Clients for programs that are not nodes. Each write takes effect once, even if nodes fail.
+"""Clients for programs that are not nodes. Retries never make a write take effect twice.
 
     with Client("127.0.0.1:5010,127.0.0.1:5020") as client:
         client.command("INCR", "n")
@@ -21,6 +21,18 @@ The way of a command
 A *call* is a command of a machine (a user's replicated class), made through `client[Orders]`. Calls
 are *packed*: their arguments and answers travel as msgpack, which keeps their types. A connection
 carries either packed calls or ordinary commands, never both.
+
+More terms
+----------
+- A command is a list of *words*: its name and its arguments.
+- In a kind, `waits` marks a blocking command such as BLPOP, and `method` is set only for a call.
+- The *given* addresses come from the program, and the *learned* ones from handshakes.
+- A node *serves* if it has a leader and can answer commands.
+- `timeout` limits a command with all its attempts. `silence` limits the wait for one node.
+- A `ClusterState` holds the members and the clock of one group, or of a cluster without groups.
+  Connections are kept by `PoolKey`: that state, and whether they are for calls.
+- A `KnownCluster` is the identity of a cluster. A restore from a backup makes a new identity.
+- In a sharded cluster, all machines live in group 0.
 
 Modules
 -------

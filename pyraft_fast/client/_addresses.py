@@ -24,6 +24,7 @@ TLS_OPTIONS: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 # Only a comma before a scheme begins another URL. Others may be part of a password or a host list.
 NEXT_URL: Final = re.compile(r",(?=\s*rediss?://)", re.IGNORECASE)
 # User and password end at the last @ before the TLS options, whose paths may contain an @ too.
+# So this matches from "://" up to an @, as far as it can without crossing a "?ssl_...=".
 CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!\?ssl_\w+=).)*(?=@)", re.DOTALL)
 MALFORMED: Final = "an address is neither HOST:PORT nor rediss://USER:PASSWORD@HOST:PORT/DATABASE"
 
@@ -72,7 +73,7 @@ def _split(text: str) -> list[str]:
         if "@" in text:  # the error of `parse_address` could quote a password
             raise ConfigError(MALFORMED)
         return text.split(",")
-    if not re.match(r"\s*[a-zA-Z][\w+]*://", text):
+    if not re.match(r"\s*[a-zA-Z][\w+]*://", text):  # the text must begin with the URL's scheme
         raise ConfigError(MALFORMED)
 
     # Escape the password first, so that a comma, slash or question mark in it separates nothing.
@@ -85,12 +86,13 @@ def _split(text: str) -> list[str]:
 
     # `start` is the scheme with any credentials, and `rest` is the database with any options.
     start, hosts, rest = re.findall(r"(?s)(.*?://(?:[^@/?]*@)?)([^/?]*)(.*)", text)[0]
-    if "," not in hosts:
+    if "," not in hosts:  # other members may still follow, as in "redis://a:1/3,b:2"
         return text.split(",")
     return [f"{start}{host.strip()}{rest}" for host in hosts.split(",")]
 
 
 def _escape(credentials: re.Match[str]) -> str:
+    """Percent-encode "user:password", but keep its colons and any escapes that it has."""
     return quote(credentials[0], safe="%:", errors="surrogateescape")
 
 

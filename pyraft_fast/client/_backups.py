@@ -24,8 +24,8 @@ POLL_SECONDS: Final = 0.05  # while the node writes its snapshot
 def fetch(client: Any, progress: ProgressLine, title: str = "") -> Iterator[bytes]:
     """Start a backup through a `Client`, and yield its bytes in pieces. Raises RaftException.
 
-    It includes every write acknowledged so far, because a client starts each connection with a
-    linearizable read.
+    With a new client, it includes every write acknowledged so far: the handshake has a linearizable
+    read, which makes the node catch up first.
 
     From then on, `client` no longer fails over. `title` goes in front of the progress messages.
     """

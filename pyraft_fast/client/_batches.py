@@ -39,6 +39,7 @@ class Batches(Client):
 
         # This operation is never sent. It only keeps the timeout, the backoff and the choice of a
         # member for the whole batch. It is a READ because the commands are safe to repeat.
+        # Its only word is their name, for error messages.
         operation = ClusterOperation(
             self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout
         )
@@ -62,6 +63,7 @@ class Batches(Client):
                 pending = [at for at in pending if at not in done]
 
             if failure is not None:
+                # `pause_after` fails over if need be, and raises if it is time to give up.
                 time.sleep(operation.pause_after(failure, time.monotonic()))
         return answers
 
@@ -77,13 +79,17 @@ class Batches(Client):
     def _next_group(
         self, commands: Sequence[Sequence[Any]], pending: list[int], operation: ClusterOperation
     ) -> tuple[ClusterState, list[int]]:
-        """Return the group of the first unanswered command, and the positions of those for it."""
+        """Return the first pending command's group, and the positions of that group's commands."""
         group_map = self._cluster.map
         if not group_map.is_sharded:
             return operation.route(), pending
 
         operation.slot = guess_slot(commands[pending[0]], 1)
         group = operation.route()
+
+        # The 1 is the key's position. `group_of` uses a name only to refuse some commands without
+        # keys, so we pass none. If the map must be fetched first, both the owner and `group.number`
+        # are None. The handshake then fetches it and raises TryAgain, so nothing is sent yet.
         owners = {at: group_map.group_of("", guess_slot(commands[at], 1)) for at in pending}
         return group, [at for at in pending if owners[at] == group.number]
 
@@ -99,5 +105,5 @@ class Batches(Client):
         except BaseException:
             self._drop(connection)
             raise
-        self._idle[group, False].append(connection)
+        self._idle[group, False].append(connection)  # back into the pool for ordinary commands
         return replies

@@ -4,7 +4,8 @@ An address may lead to another cluster at any time. For example, a node that has
 found an empty one, in which a client's counters would start again at 0. So every handshake asks for
 the node's identity, and a client skips the nodes of other clusters.
 
-But `restore` and `recover` also make another cluster, and clients must follow that one. Such a
+But two of our tools also make another cluster, and clients must follow that one: `restore` makes it
+from a backup, and `recover` from a node that has survived the loss of the majority. Such a
 *descendant* names the clusters that its data came from, its *ancestors*. That alone is not enough,
 because a staging copy is a descendant too. So we look at where the addresses lead. Those that the
 program has *given* to the client decide, not those that the client has *learned* from its cluster.
@@ -41,7 +42,7 @@ class NodeIdentity(NamedTuple):
 
     cluster: str  # the id of the whole cluster, which all of its groups share
     group: str  # the id of the node's own Raft cluster; without groups, it equals `cluster`
-    nid: str
+    nid: str  # the node's id
     member_count: int
     is_serving: bool = False  # it knows a leader
     ancestors: tuple[str, ...] = ()  # the Raft clusters that `group` was made from
@@ -71,7 +72,7 @@ class NodeIdentity(NamedTuple):
         number = int(info.get("raft_cluster_id") or 0)
         if not number or info.get("cluster_enabled") == "1":
             return None
-        cluster = f"{number:016x}"
+        cluster = f"{number:016x}"  # INFO has the id in decimal, and IDENTIFY in hexadecimal
         return cls(cluster, cluster, info["raft_node_id"], len(info["raft_voters"].split(",")))
 
 
@@ -92,7 +93,9 @@ class KnownCluster:
 
     def recognizes(self, node: NodeIdentity) -> bool:
         """Return whether a node belongs to this cluster. If so, record its group and ancestors."""
-        if node.group in self.ids:  # a cluster that becomes group 0 gets a second id
+        # When a cluster is sharded later, its id lives on as that of group 0, and the whole gets a
+        # new one. It is still the same cluster, so we accept both.
+        if node.group in self.ids:
             self.ids.add(node.cluster)
         if node.cluster not in self.ids:
             return False
@@ -179,7 +182,8 @@ def _is_successor(
     if {answer.cluster for answer in answers} != {node.cluster}:
         return False
 
-    # Of a restored cluster's groups, only group 0 has ancestors.
+    # Of a restored cluster's groups, only group 0 has ancestors, and `node` may be in another one.
+    # So we collect them from all answers. If we are among them, this is a descendant.
     ancestors = {ancestor for answer in answers for ancestor in answer.ancestors}
     if ancestors & own.groups:
         return True
@@ -207,8 +211,8 @@ def _wins_vote(
     """
     own_nodes = {address: one for address, one in census.items() if own.recognizes(one)}
 
-    # Stay with a cluster that works. One with a single member proves nothing, since it needs nobody
-    # else to serve.
+    # Stay with a cluster that works. One with a single member does not count: a stray node that has
+    # founded its own cluster always serves, since it needs nobody else.
     if any(one.is_serving and one.member_count > 1 for one in own_nodes.values()):
         return False
 
@@ -220,7 +224,9 @@ def _wins_vote(
     if is_own_given and (not has_most_given or node.group in own.ancestors):
         return False
 
-    # If the new cluster is on other hosts, the learned addresses are dead, and do not count.
+    # If no node of our cluster answers, a majority of the given addresses is enough: the new
+    # cluster may be on other hosts, and the dead learned addresses would outvote it forever.
+    # Otherwise it needs a majority of all addresses.
     return (has_most_given and not own_nodes) or majority(census, known) == node.cluster
 
 

@@ -1,10 +1,13 @@
 """Asks a client's other addresses when one handshake cannot tell if its node is the right one.
 
-Suppose a node names another cluster than the client's. Either that node has gone astray, or the
+Suppose a node names another cluster than the client's. Either that one address is wrong, or the
 whole cluster was replaced by a restore. To find out, we take a *census*: we ask all addresses for
 the identity of their node. The rules in `_binding` then decide from the answers.
 
 Everything here blocks, so the asyncio client calls it in a thread.
+
+`state.binding.cluster` is the client's cluster. A *new* client has not chosen one, so its `ids` are
+empty.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
         census = take_census(state, others, {}, ANSWER_SECONDS)
         if any(map(binding.cluster.recognizes, census.values())):
             raise TryAgain("it refuses the login, which other members accept")
-        return binding.cluster
+        return binding.cluster  # the caller goes on to raise the login's error
 
     node = state.identity_in(replies) or identify(state, member)
     if node is None:  # an earlier release may be unable to say, so we have to trust it
@@ -52,6 +55,7 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
 
     # A new client chooses its cluster now. Any other checks whether its cluster was replaced.
     if not binding.cluster.ids:
+        # If the node's cluster has most of the given addresses as members, we need ask nobody else.
         asked = () if state.is_undisputed(member, node, replies) else state.given
         binding.begin(take_census(state, asked, {member: node}, START_SECONDS))
     elif not binding.cluster.recognizes(node):
@@ -79,7 +83,7 @@ def take_census(
     def ask(address: Address) -> None:
         try:
             answers.put((address, identify(state, address)))
-        except (OSError, UnicodeError):
+        except (OSError, UnicodeError):  # the latter comes from a malformed host name
             answers.put((address, None))
 
     asked = [address for address in addresses if address not in census]
@@ -98,7 +102,9 @@ def take_census(
 
             # A new client takes any majority. For others, a majority for a foreign cluster is not
             # enough, since a later answer may show that their own still serves. A majority for
-            # their own must include a given address, or a slow one would be taken for dead.
+            # their own must include a given address. That is because a client follows a restored
+            # cluster if all given addresses that have answered lead there, so a slow one could
+            # still change the decision.
             leading = majority(census, addresses)
             given_clusters = {census[given].cluster for given in state.given if given in census}
             confirms_own_cluster = leading in own_ids and leading in given_clusters
@@ -126,6 +132,7 @@ def identify(state: ClusterState, address: Address) -> NodeIdentity | None:
         connection.send(encode_command(["INFO", "raft", "cluster"]))
         (reply,) = connection.receive(1)
     if isinstance(reply, ReplyError):
+        # Each denial shows up in the node's ACL LOG, so do not ask again after one.
         state.binding.may_ask_info = reply.code != NoPerm.code
         return None
     return NodeIdentity.from_info(str(reply))

@@ -61,7 +61,8 @@ class AsyncClient(BaseClient):
 
         A cancelled command may or may not have taken effect.
         """
-        if real := respelled((name, *words)):  # only the real name shows whether it is a write
+        # `RAFT X` and `RAFT.X` are the same command, but COMMAND INFO knows only one spelling.
+        if real := respelled((name, *words)):
             name, words = real[0], tuple(real[1:])
         kind = self._cluster.kind_of(name)
         if kind is None:
@@ -112,7 +113,7 @@ class AsyncClient(BaseClient):
 
 
 class RunningLoopClock:
-    """Time and timers for a sender. It looks the loop up late, so a client can be made outside."""
+    """Time and timers of whichever loop is running, so a client can be made before its loop."""
 
     time = staticmethod(time.monotonic)
 
@@ -131,7 +132,7 @@ class ClientCall(PendingCall):
 class Attempt:
     """Passes the outcome of one attempt on to its call.
 
-    A connection delivers each reply to a future. This has the methods that it uses, and reacts at
+    A connection delivers each reply to a future. This class stands in for one, and reacts at
     once, where a real future would run its callbacks in the loop's next iteration.
     """
 
@@ -142,6 +143,7 @@ class Attempt:
         self._is_packed = is_packed
 
     def done(self) -> bool:
+        """Return False: even a call that has timed out needs the reply, to free its session."""
         return False
 
     def set_result(self, reply: Any, /) -> None:
@@ -169,6 +171,7 @@ class BlockingAttempt:
         self._task = task
 
     def interest_changed(self, call: PendingCall) -> None:
+        """Cancel the task if the caller has given up the call. Any thread may call this."""
         if call.is_abandoned:
             with contextlib.suppress(RuntimeError):  # a closed loop runs no calls
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
@@ -221,6 +224,8 @@ class ClusterSender(Sender):
             call.transport = BlockingAttempt(self._spawn(call, self._attempt_blocking(call, key)))
         elif (connection := self._usable_connection(key)) is not None:
             self._send_on(connection, call)
+
+            # Now and then, we repeat the handshake, so that we learn of new members.
             for address in group.claim_refresh(connection.member, time.monotonic()):
                 self._refresh(group, address)
         else:
@@ -248,6 +253,7 @@ class ClusterSender(Sender):
         return task
 
     def _send_on(self, connection: AsyncConnection, call: ClientCall) -> None:
+        """Send one attempt, unless `may_send` ends the call because it is late or cancelled."""
         call.operation.member = connection.member
         if not call.may_send():
             return
@@ -256,7 +262,7 @@ class ClusterSender(Sender):
             call.operation.enter(connection.cluster)
             frame = call.operation.frame(time.monotonic(), connection.is_packed)
             connection.send(frame, Attempt(call, connection.is_packed))
-            if call.operation.is_slow:
+            if call.operation.is_slow:  # a read that has met silence before gets all the time left
                 connection.allow_silence(call.operation.left(time.monotonic()))
         except Uncertain as error:  # the client has changed clusters, so a retry is not safe
             call.finish(error)
@@ -372,6 +378,8 @@ class ClusterSender(Sender):
             replies = [answer.result() for answer in answers]
             received = time.monotonic()
 
+            # If the handshake does not show that this is our cluster, `investigate` asks other
+            # nodes. `finish_handshake` returns True if the node has agreed to packed calls.
             connection.cluster = group.recognize(member, replies)
             if connection.cluster is None:
                 connection.cluster = await asyncio.to_thread(investigate, group, member, replies)

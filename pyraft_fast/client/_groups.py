@@ -21,7 +21,7 @@ PER_GROUP: Final = frozenset(
 )
 SCRIPTS: Final = frozenset({"eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"})
 ANYWHERE: Final = -2  # in place of a slot: any group can answer
-MACHINE: Final = -1  # in place of a slot: the command belongs to a typed machine, in group 0
+MACHINE: Final = -1  # in place of a slot: the command belongs to a machine, in group 0
 
 
 def guess_slot(words: Sequence[Any], key_at: int) -> int | None:
@@ -30,7 +30,8 @@ def guess_slot(words: Sequence[Any], key_at: int) -> int | None:
     `key_at` is the key's position according to COMMAND INFO, or 0 if that is not fixed. A wrong
     guess costs one redirection.
     """
-    # Only group 0 can describe a machine's command, which has a dot in its name: "orders.add".
+    # For COMMAND INFO, only group 0 can describe a machine's command, which has a dot in its name:
+    # "orders.add". Our own commands, such as RAFT.CLOCK, have one too, but all groups know them.
     if str(words[0]).lower() == "command":
         return MACHINE if "." in str(words[-1]).lower().removeprefix("raft.") else ANYWHERE
 
@@ -50,7 +51,7 @@ class GroupMap:
         self.is_sharded = False  # a node has said that there are groups
         self.stale_groups: set[int] = set()  # groups whose next command fetches the map first
         self.members: dict[int, list[Address]] = {}  # by group, with the leader first
-        self.stays_home = False  # every command goes to `home`
+        self.stays_home = False  # set by `Client.stay`: even commands with keys go to `home`
         self._home = home
         self._reachable = 0  # the group that sent the map
         self._owners = bytearray(SLOTS)  # the number of a group, by slot

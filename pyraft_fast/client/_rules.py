@@ -116,6 +116,7 @@ def is_login_refused(replies: Sequence[Any]) -> bool:
 
 def _members_in(slots: Any) -> list[Address]:
     """The addresses in a reply to CLUSTER SLOTS from a cluster without groups."""
+    # There is one range of slots: [first, last, [host, port, ...], [host, port, ...], ...].
     nodes = [] if isinstance(slots, ReplyError) else slots[0][2:]
     return [Address(node[0], node[1]) for node in nodes if node[0]]
 
@@ -143,7 +144,7 @@ class ClusterState:
         self.context = parsed.context  # for TLS; None without
         self.given = parsed.members  # the addresses that the program has passed in
         self.members = self.given  # those, plus the ones that handshakes reveal
-        self._has_warned = False
+        self._has_warned = False  # that the user may not list the members
         self.current = self.given[0]  # the member to send to
         self.failures = failures_with(errors)  # exception classes, by error code
         self.kinds: dict[str, CommandKind] = {}  # a cache of COMMAND INFO
@@ -157,15 +158,15 @@ class ClusterState:
             self.login,
             ["CLIENT", "CONSISTENCY", "linearizable"],
             ["RAFT.CLOCK"],
-            ["CLIENT", "CONSISTENCY", *level.split(":")],
+            ["CLIENT", "CONSISTENCY", *level.split(":")],  # "max-age:100" is two words
             SLOTS,
             ["SELECT", str(database)],
             DETAILS,
-            IDENTIFY,  # last, because a new node may only get its cluster during the read
+            IDENTIFY,  # last, since a joining node may learn its cluster's id while the read waits
         ]
         self.clock = ClusterClock()
 
-        self._refresh_at = inf
+        self._refresh_at = inf  # when `claim_refresh` next asks for a handshake
         self._given_in_turn = cycle(self.given)
         self._has_left_given = False  # it has failed over to a learned address since the refresh
 
@@ -174,6 +175,7 @@ class ClusterState:
         self._reset_sessions_and_groups()
 
     def _reset_sessions_and_groups(self) -> None:
+        # With `keeps_types`, a stored answer keeps its Python types, and True does not become "OK".
         self.sessions = Sessions(keeps_types=False)
         self.typed_sessions = Sessions(keeps_types=True)  # for calls to machines
         self._groups: dict[int | None, ClusterState] = {}
@@ -222,11 +224,13 @@ class ClusterState:
         """Check by its handshake that a node belongs to the client's cluster, and return that.
 
         Returns None if other nodes must be asked, which `_census.investigate` does. Errors among
-        the replies are left for `finish_handshake`. A new client may choose its cluster here.
+        the replies are left for `finish_handshake`. A new client, whose cluster has no `ids` yet,
+        may choose its cluster here.
         """
         cluster = self.binding.cluster
 
-        # If the login has worked before, this node may have lost its files, and its users too.
+        # If the login has worked before, this node may have lost its files, and its users too. So
+        # the other nodes are asked before we blame the password.
         if is_login_refused(replies):
             return None if cluster.ids else cluster
 
@@ -236,7 +240,8 @@ class ClusterState:
         if isinstance(replies[CLOCK_REPLY], ReplyError) and not (node and cluster.ids):
             return cluster
 
-        # A node of an earlier release names its cluster only in INFO. Without that, we trust it.
+        # A node of release 0.8 names its cluster only in INFO, which `investigate` asks for. If our
+        # user may not call INFO, we have to trust the node.
         if node is None:
             return None if self.binding.may_ask_info else cluster
 
@@ -254,6 +259,8 @@ class ClusterState:
         It can if more than half of the given addresses are members of that cluster. Exactly half is
         enough unless the node is the only member, as it would be after losing its files.
         """
+        # The ids of a node's cluster and group differ only with sharding. `_members_in` cannot read
+        # the reply then, so only this node is known to be a member.
         has_groups = node.cluster != node.group or GROUPS in self._handshake
         members = {member} if has_groups else {member, *_members_in(replies[MEMBERS_REPLY])}
         inside_count = len(set(self.given) & members)
@@ -282,7 +289,7 @@ class ClusterState:
             self._learn_members(replies[MEMBERS_REPLY])
         self.clock.sample(replies[CLOCK_REPLY], sent, received)
         self._refresh_at = received + REFRESH_SECONDS
-        return replies[count:] == ["OK"]
+        return replies[count:] == ["OK"]  # the reply to PACKED, if we have sent that
 
     def claim_refresh(self, member: Address, now: float) -> Sequence[Address]:
         """Return the addresses with which a caller who uses `member` should repeat the handshake.
@@ -339,7 +346,9 @@ class ClusterState:
 
     def _learn_members(self, reply: Any) -> None:
         found = _members_in(reply)
-        # If we use TLS and none of the announced ports is one of ours, they are the plain ports.
+
+        # If we use TLS and no announced port is among the given ones, we take them for ports
+        # without TLS, to which we could not connect.
         if self.context is not None and not self._ports(found) & self._ports(self.given):
             found = []
 
@@ -394,10 +403,13 @@ class ClusterState:
         if described is None:
             return READ  # a node will say that it is unknown
 
+        # A description begins with the name, the arity, the flags and the first key's position.
         flags = described[2]
         is_write = "write" in flags or name.lower() in UNFLAGGED_WRITES
         if self.map.is_sharded and name.lower() == "function":
-            is_write = False  # groups share functions by themselves, and accept a change twice
+            # FUNCTION needs no session here. The groups pass Lua functions on to each other, and a
+            # repeated change does no harm.
+            is_write = False
         kind = CommandKind(is_write, "readonly" in flags, "blocking" in flags, key_at=described[3])
         self.kinds[name] = kind
         return kind
@@ -453,7 +465,9 @@ class ClusterOperation(Operation):
         self.slot: int | None = None
         self.is_slow = False  # if set, wait for the whole timeout, and not just for `silence`
         self._cluster = self._group = cluster
-        self._unconfirmed_moved: ReplyError | None = None  # it came before we knew of any groups
+
+        # A MOVED that came before we knew of any groups. `route` checks whether it was a real one.
+        self._unconfirmed_moved: ReplyError | None = None
         self._redirection: Moved | None = None  # the latest error that was a redirection
         self._sent_to: object = None  # the `KnownCluster` of the earlier attempts
 
@@ -464,6 +478,7 @@ class ClusterOperation(Operation):
         if self._unconfirmed_moved is not None and not self._cluster.map.is_sharded:
             raise failure_of(self._unconfirmed_moved, self._cluster.failures, self.kind.module)
 
+        # The second test brings us back to the main state if the cluster no longer has groups.
         if self._cluster.map.is_sharded or self._group is not self._cluster:
             if self.slot is None:
                 self.slot = guess_slot(self.words, self.kind.key_at)
@@ -491,7 +506,10 @@ class ClusterOperation(Operation):
             self._sent_to = cluster
 
     def frame(self, now: float, is_packed: bool = False) -> bytes:
-        """Encode an attempt. A write gets its session, number and deadline. Raises CommandError."""
+        """Encode an attempt. A write gets its session, number and deadline. Raises CommandError.
+
+        A call is `written` as text if its node has refused packed calls.
+        """
         words = self.words
         method = self.kind.method
         if method is not None:
@@ -505,6 +523,9 @@ class ClusterOperation(Operation):
 
         if is_packed:
             method = self.kind.method
+
+            # `packs_answers` holds for most return types that contain records, and `has_parts` for
+            # a list or dict. Such an answer stays packed, to save building dicts first.
             if method is not None and method.answer.traits.packs_answers and has_parts(reply):
                 return PackedAnswer(reply)  # it will be decoded straight into the declared type
             try:
@@ -512,13 +533,16 @@ class ClusterOperation(Operation):
             except (TypeError, ValueError, RecursionError) as error:
                 return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
 
-        # The call was sent as text, and the node may have wrapped a write's answer for its session.
+        # The call was sent as text. For a session that keeps types, the node may have put a write's
+        # answer into a dict with one special key, which we remove.
         if self.kind.method is not None and self.kind.is_write:
             return unwrap_answer(reply)
         return reply
 
     def _error_in(self, reply: ReplyError) -> RaftException:
         """Turn an error reply into an exception. A redirection also reroutes the next attempt."""
+        # Any group but 0 answers a machine's command with "ASK 0 ...". The pseudo-slot MACHINE
+        # sends the next attempt to group 0.
         if self._group.number and is_machine_redirection(reply):
             self.slot = MACHINE
             self._redirection = Moved(str(reply))
@@ -583,6 +607,7 @@ class ClusterOperation(Operation):
         what = "the command timed out" if last is None else str(last) or type(last).__name__
 
         if self._may_have_happened(is_in_flight):
+            # A write's deadline comes before the timeout, so a delayed copy will be refused.
             never = ", but it will not happen later" if self.kind.is_write else ""
             error: RaftException = Uncertain(
                 f"{self.name} was not answered within {seconds}: it may have happened{never} (the "

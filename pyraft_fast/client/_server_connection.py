@@ -37,7 +37,10 @@ class ServerConnection:
             with self._socket as plain:  # the TLS socket takes over its descriptor
                 self._socket = context.wrap_socket(plain, server_hostname=member.host)
         self._seconds = seconds
-        self._may_need_tls = context is None  # a TLS port hangs up before its first reply
+
+        # A TLS port hangs up on a client without TLS. So until the first reply, we add advice about
+        # TLS to the error for a closed connection.
+        self._may_need_tls = context is None
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -48,7 +51,11 @@ class ServerConnection:
         self._parser = ReplyParser(text=False)
 
     def has_no_input(self) -> bool:
-        """Whether there is nothing to read. If an idle connection is readable, it is broken."""
+        """Whether there is nothing to read.
+
+        An idle connection expects no reply. If it is readable, the node has closed it or is about
+        to, so it must not be reused.
+        """
         return not self._poll.poll(0)
 
     def set_timeout(self, seconds: float) -> None:

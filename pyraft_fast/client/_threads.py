@@ -88,7 +88,8 @@ class Client(BaseClient):
         A write takes effect at most once. TooLate, TryAgain and ClusterDown mean that it did not,
         and Uncertain that it may have.
         """
-        if real := respelled((name, *words)):  # only the real name shows whether it is a write
+        # `RAFT X` and `RAFT.X` are the same command, but COMMAND INFO knows only one spelling.
+        if real := respelled((name, *words)):
             name, words = real[0], tuple(real[1:])
         kind = self._cluster.kind_of(name)
         if kind is None:
@@ -110,6 +111,7 @@ class Client(BaseClient):
             answer.set(self._run(words, kind, None))
             return answer
 
+        # The first argument checks that a machine exists. A client leaves that to the node.
         return BlockingCalls(lambda kind: None, call_sender(machine, send))[machine]
 
     def snapshot(self, machine: type[M], *others: type[Machine]) -> AbstractContextManager[M]:
@@ -130,11 +132,14 @@ class Client(BaseClient):
 
     def stay(self) -> None:
         """Stop failing over: send all further commands, and retries, to the current member."""
+        # With groups, stay in the one that gets commands without keys, which have no slot.
         self._cluster.map.stays_home = True
         self._only = self._cluster.group("", None).current
 
     def close(self) -> None:
         """End all sessions and connections. Writes in flight may still take effect."""
+        # A forked child that has sent nothing holds only its parent's sockets. Shutting those down
+        # would break them for the parent too.
         if self._is_closed or self._pid != os.getpid():
             return
 
@@ -199,8 +204,11 @@ class Client(BaseClient):
 
         operation.member = connection.member
         try:
+            # This raises Uncertain if an earlier attempt may have run in another cluster.
             operation.enter(connection.cluster)
             now = time.monotonic()
+
+            # A read that has already met silence once `is_slow`, and may use all the time left.
             left_seconds = operation.left(now)
             connection.set_timeout(
                 left_seconds if operation.is_slow else min(self.silence, left_seconds)
@@ -222,6 +230,8 @@ class Client(BaseClient):
             self._drop(connection)
         else:
             self._idle[key].append(connection)
+
+            # Now and then, one caller repeats the handshake, so that we learn of new members.
             for address in group.claim_refresh(connection.member, now):
                 seconds = min(REFRESH_WAIT_SECONDS, operation.left(time.monotonic()))
                 self._check_member(group, address, seconds)
@@ -278,6 +288,8 @@ class Client(BaseClient):
             replies = connection.receive(count)
             received = time.monotonic()
 
+            # If the handshake does not show that this is our cluster, `investigate` asks other
+            # nodes. `finish_handshake` returns True if the node has agreed to packed calls.
             connection.cluster = group.recognize(member, replies) or investigate(
                 group, member, replies
             )
@@ -317,7 +329,8 @@ def snapshot_through(
     A download must stay with one node, while the caller's client must remain free to fail over. So
     we use a temporary client with the same settings.
     """
-    from pyraft_fast._calling.snapshots import (  # most clients never need the stores
+    # This imports the node's storage code, which most clients never need.
+    from pyraft_fast._calling.snapshots import (
         read_copy,
         spooled,
     )

@@ -7,6 +7,10 @@ A node of release 0.6 cannot unpack that, and most of this module is the fallbac
 node takes text and JSON, as from any Redis client, and parses them by the parameter's annotation.
 That can change a value: for `int | str`, 5 arrives as "5". So we first parse doubtful arguments as
 the node would, and refuse the call rather than let it store something else.
+
+A `Method` describes a command: `least` is its number of required arguments, and `more` its `*args`.
+A `Parameter` can `read` a word as a node does. Its `form` is the codec for its type, and
+`form.traits.kinds` are the scalar types that occur in that, as msgspec names them.
 """
 
 from __future__ import annotations
@@ -71,7 +75,9 @@ def check_arguments(method: Method, words: Sequence[Any]) -> None:
     """
     for at, word in enumerate(words[1:]):
         parameter = _parameter_at(method, at)
-        # `read` would refuse a time in a named zone, although Python callers may pass one.
+
+        # `is_typed` checks the word as a Python value, without parsing text. We skip a time in a
+        # named zone such as Europe/Paris: `read` refuses that, but Python callers may pass one.
         if parameter is not None and not parameter.form.names_zone(word):
             parameter.read(word, is_typed=True)
 
@@ -143,11 +149,14 @@ def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
     """
     before: list[bytes] = []
     after: list[bytes] = []
+
+    # We use `replace_leaves` only to visit each bytes object within the data.
     replace_leaves(data, bytes, before.append)
     if not before:
         return False
 
     try:
+        # Parse the text as an argument (CALL), and turn the result back into lists and dicts.
         replace_leaves(form.plain(form.parse(text, CALL)), bytes, after.append)
     except DecodeError:  # the node will say what is wrong
         return False
@@ -155,7 +164,11 @@ def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
 
 
 def _encode_bool(word: bool, parameter: Parameter | None) -> int | str:
-    """Encode True as 1, or as "true" for a type such as `int | bool`, where 1 stays a number."""
+    """Encode True as 1, or as "true" for a type such as `int | bool`, where 1 stays a number.
+
+    `hides_bools` marks such a type. If it also allows strings, "true" would stay text, so we send
+    1.
+    """
     traits = None if parameter is None else parameter.form.traits
     is_mixed = traits and traits.hides_bools and not traits.kinds & {StrType, AnyType}
     return str(word).lower() if is_mixed else int(word)

@@ -9,6 +9,17 @@ test cluster runs the real code that serves commands, and replaces only Raft and
 *program* is the user's code: its machines (replicated classes) and handlers (plain functions). A
 command is a list of *words*: its name and its arguments.
 
+More terms
+----------
+- A *replica* is the server side of one node. Its `shard` holds the data and applies the log. The
+  node's *engine* hands the program's calls to it.
+- A *store* is a map of keys to values: a Redis database, or a part of a machine's state.
+- A machine's *shape* describes its class: its fields, and a `Method` for each command.
+- The *change feed* delivers the changes of machines to the readers of `node.changes`.
+- A *blocking* command, such as BLPOP, waits until a write gives it something to return.
+- A command's *target*, or `worker_offset`, selects its table of handlers and its database. pyraft,
+  whose API we keep, calls such a table a `Worker`.
+
 Running commands
 ----------------
 - `plugin`, `_cluster`: the pytest fixture, and the `Cluster` that it provides
@@ -21,7 +32,7 @@ Running commands
 Nothing runs in the background. The thread that makes a call takes the cluster's lock, and runs the
 loop until nothing is left to do at the current time, which we call *settling*. Waiting for an
 answer moves the clock from one timer to the next. For that to end, every class of the server with a
-timer that repeats forever must be listed in `_cluster.POLLERS`.
+timer that repeats forever, a *poll*, must be listed in `_cluster.POLLERS`.
 
 Finding nondeterminism
 ----------------------

@@ -1,7 +1,7 @@
 """A cluster for tests: several nodes in one process, with one log and a simulated clock.
 
-Nothing blocks and nothing runs in the background. A command takes the same path as on real nodes,
-through one node and the log into the data of all, and its reply is ready when the call returns.
+Nothing runs in the background. A command takes the same path as on real nodes, through one node and
+the log into the data of all. Unless it has to wait, its reply is ready when the call returns.
 
 `Cluster` owns the parts: a `Timeline` (the loop and clock), a `Group` (the log and the leader), a
 replica for each node, and the `History` that compares them. Most methods take the lock, change one
@@ -119,13 +119,15 @@ class Cluster:
         return replica
 
     def _migrate(self) -> None:
-        """Record the schemas, and run the migrations that are due.
+        """Record the machines' schemas (their fields and types) in the log, and migrate old data.
 
         A real leader does this by itself over time. Here we propose its entries one by one, so that
         the migration is complete on return, and its errors reach the test.
         """
         versions = self.leader.node.machines.versions
         for words in versions.local_entries():
+            # SYSTEM_TARGET marks an entry that a node writes itself. Each must be applied before
+            # the generator can compute the next.
             self.leader.shard.proposer.write_ahead(words, SYSTEM_TARGET)
             self._settle()
 
@@ -173,7 +175,10 @@ class Cluster:
 
     @property
     def handlers(self) -> ProgramCode:
-        """The handler table of all nodes: `cluster.handlers["cas"] = [do_cas, "we", 3, 3]`."""
+        """The handler table of all nodes: `cluster.handlers["cas"] = [do_cas, "we", 3, 3]`.
+
+        An entry has the function, pyraft's flags, and the fewest and the most arguments.
+        """
         return self._program
 
     @property
@@ -243,6 +248,9 @@ class Cluster:
         due_ms = self.leader.node.store.databases.next_deadline_ms()
         if due_ms is None or not self._group.has_majority:
             return math.inf
+
+        # The leader waits LATE_MS longer, so that its entry is stamped after the deadline. We
+        # advance by at least 1 ms, so that an overdue item cannot keep the clock from moving.
         left_ms = due_ms + LATE_MS - self._timeline.epoch_ms()
         return self._timeline.seconds + max(left_ms, 1) / 1000
 
@@ -294,8 +302,9 @@ class Cluster:
         CommandError for a change that a real cluster would refuse.
         """
         for kind in machines:
+            # Check the class and the earlier versions that it lists.
             for cls in classes_of(kind).values():
-                shape_of(cls)  # raises before any node has stopped
+                shape_of(cls)  # an invalid class raises here, before any node has stopped
 
         with self._lock:
             # Record the old schemas, from which the migration will start. If an earlier upgrade was
@@ -304,6 +313,7 @@ class Cluster:
                 self._migrate()
             self.check()
 
+            # A new version takes its predecessor's place. Only new machines remain in `added`.
             added = {kind.machine_name: kind for kind in machines}
             known = [added.pop(machine.machine_name, machine) for machine in self._program.machines]
 
@@ -326,6 +336,8 @@ class Cluster:
 
         for place, old in enumerate(self._replicas):
             saved = snapshots[place] if place < len(snapshots) else self._group.entries.base
+
+            # Calls that are still being retried find the new replica through `successor`.
             old.successor = self._replicas[place] = self._start(old.number, saved)
         for node, number in self._exposed_nodes.items():
             become(node, self._replica(number).node)
@@ -440,6 +452,7 @@ class Cluster:
             self._set_cut(set())
             self._replay()
         if self._history.differences:
+            # The report decodes stored values, except those of fields that are declared as bytes.
             shapes = map(shape_of, self._program.machines)
             plain_bytes = {place for shape in shapes for place in shape.plain_bytes}
             raise Differs(format_report(self._history, plain_bytes))
@@ -449,7 +462,7 @@ class Cluster:
         # Start the twin first, so that both replays run in parallel. It is only needed if there are
         # handlers: a replay stores the results of machines' writes without running them.
         twin = None
-        if self._program:
+        if self._program:  # as a mapping, it holds only the handlers
             with self._warn_if_not_compared():
                 locations = self._program.locations()
                 twin = shared_twin()
@@ -468,6 +481,7 @@ class Cluster:
         try:
             yield
         except (NotFound, NotRun) as error:
+            # Level 5 skips this function, contextlib, `_replay` and `check`.
             warnings.warn(NotCompared(f"{error}: {NOT_COMPARED_TEXT}"), stacklevel=5)
 
     def __enter__(self) -> Cluster:

@@ -9,6 +9,11 @@ entries until it is back. So logs never diverge, and there is nothing to vote on
 
 Events reach a node through the timeline, never by a direct call. As with a real consensus process,
 a node therefore gets no answer while it is still making the request.
+
+A batch is identified by its *session*: the sender's incarnation, how often that node has started,
+and the batch's number. A batch with calls to machines first goes to the leader as a
+`BatchToExecute`. The leader's *write pipeline* runs the calls, and passes their results on to the
+log as an `ExecutedBatch`.
 """
 
 from __future__ import annotations
@@ -43,7 +48,7 @@ class Group:
     """The log and the roles of all nodes.
 
     Nodes are numbered from 1. The number serves as a node's id, and also as its incarnation, which
-    a real node draws at random when it creates its files.
+    a real node draws at random when it creates its files, to tell it from earlier nodes of that id.
     """
 
     def __init__(self, timeline: Timeline, size: int) -> None:
@@ -57,10 +62,12 @@ class Group:
         self.term = 0
         self.starts = 1  # how often the nodes have been started
 
-        # The first entry lists the members. Unlike `append`, we leave the clock alone. The nodes
-        # then see a cluster that is being founded right now, and enable all features of this
-        # release.
+        # The first entry lists the members. Unlike `append`, we leave the clock alone, so that
+        # the entry is no older than the nodes. They then take the cluster for a new one, which has
+        # no earlier release to stay compatible with, and enable all features at once.
         voters = [[str(number), addr_of(number), number, "voter"] for number in self.numbers]
+
+        # The last two fields, for former members and the planned number of voters, stay empty.
         founding = packb([CLUSTER, voters, [], None])
         self.entries.add(_entry.KIND_CONFIG, self.term, self.next_time_ms(), 0, founding)
 
@@ -103,8 +110,9 @@ class Group:
         self.term += 1
         self.report_roles()
 
-        # The time of `Leases` tables stands still from a term's first entry until its second. The
-        # leader might add the second only at its next poll, after the test has let hours pass.
+        # Items of a `Leases` table expire unless they are renewed, which nobody can do during an
+        # election. So their time stands still until a term's second entry. We add both entries now,
+        # or the hours that a test lets pass next might not count for them.
         self.append(_entry.KIND_NOOP)
         self.append(_entry.KIND_NOOP)
 
@@ -121,7 +129,10 @@ class Group:
             self.deliver()
 
     def role_of(self, number: int) -> RoleStatus:
-        """Return a node's role. Without a majority it knows no leader, like a real node."""
+        """Return a node's role. Without a majority it knows no leader, like a real node.
+
+        The fields are the role, the term, the leader's id and address, and whether the node serves.
+        """
         if number in self.cut or not self.has_majority:
             return RoleStatus("candidate", self.term, "", "", False)
         role = "leader" if number == self.leader else "follower"
@@ -136,10 +147,13 @@ class Group:
 
 
 class InMemoryConsensus:
-    """One node's link to the group. It implements the protocol `_server.consensus.Consensus`."""
+    """One node's link to the group. It implements the protocol `_server.consensus.Consensus`.
+
+    `events` has the node's callbacks, and `saved` is the snapshot from which it starts.
+    """
 
     shortcut = None  # other threads cannot bypass the loop to propose
-    pid = 0
+    pid = 0  # there is no consensus process
 
     def __init__(
         self, group: Group, number: int, saved: Checkpoint, loop: object, events: ConsensusEvents
@@ -159,6 +173,7 @@ class InMemoryConsensus:
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
         """Commit a batch. The result is False, since no more commands can be added to it."""
+        # The 0 is the batch's time, which `Group.append` sets.
         self.pass_on(ExecutedBatch(self._number, start, batch, count, 0, payload))
         return False
 
@@ -173,7 +188,12 @@ class InMemoryConsensus:
                 group.append(_entry.KIND_COMMANDS, batch.count, batch.payload, session)
 
     def read(self, context: int, by_lease: bool) -> None:
-        """Tell the node which index a linearizable read must wait for: the end of the log."""
+        """Tell the node which index a linearizable read must wait for: the end of the log.
+
+        The answer is a record in the ring, but not in the log. It has the id of the request,
+        `context`, in place of a batch number. `by_lease` would save a round trip, and none is
+        needed here.
+        """
         index = self._group.entries.last
         now_ms = self._group.timeline.epoch_ms()
         self._publish([_entry.seal(_entry.KIND_READ, index, 0, now_ms, 0, 0, context, 0, b"")])
@@ -195,6 +215,7 @@ class InMemoryConsensus:
         self.post(self.events.records)
 
     def take(self, bytes_max: int) -> list[bytes]:
+        """Hand the node all records in the ring, whatever their size."""
         records = self._ring
         self._ring = []
         return records
@@ -228,6 +249,7 @@ class InMemoryConsensus:
             self.post(self.events.done, request_id, None, error.code, str(error))
 
     def _transfer(self, nid: str) -> bool:
+        """Make node `nid` the leader, or the next reachable node if that is ""."""
         group = self._group
         if not group.has_majority:
             raise ClusterDown("there is no leader to hand over")
@@ -237,6 +259,7 @@ class InMemoryConsensus:
         return True
 
     def _status(self) -> dict[str, Any]:
+        """Imitate the report of a consensus process with a synced log and a correct clock."""
         group = self._group
         now_ms = self._group.next_time_ms()
         role = group.role_of(self._number)

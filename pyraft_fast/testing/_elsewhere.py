@@ -29,7 +29,7 @@ from pyraft_fast.testing._history import CommandResult
 from pyraft_fast.testing._programs import ProgramLocations
 from pyraft_fast.testing._twin import END, FAILED, blocks, parts_of
 
-ANSWER_SECONDS: Final = 60.0  # for the next part of an answer
+ANSWER_SECONDS: Final = 60.0  # how long to wait for the next block of results
 IN_TWIN: Final = "PYRAFT_FAST_IN_TWIN"  # set in the environment of the twin and its children
 
 
@@ -49,6 +49,7 @@ class TwinProcess:
         self._answers = Connection(answer_reader)
         child_fds = (request_reader, answer_writer)
 
+        # The seed must differ from ours, so that sets of strings have another order in the twin.
         hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
         self._process = subprocess.Popen(
             [sys.executable, "-m", "pyraft_fast.testing._twin", *map(str, child_fds)],
@@ -74,6 +75,7 @@ class TwinProcess:
         """
         self.has_unread_answer = True
         try:
+            # `base` is the snapshot on which the log builds. `blocks` ends with the marker END.
             self._requests.send_bytes(packb([sys.path, *locations, entries.base]))
             for block in blocks(entries.records):
                 self._requests.send_bytes(block)
@@ -84,6 +86,9 @@ class TwinProcess:
         """Yield the result of each command in the twin, in log order. Raises NotRun."""
         for part in parts_of(iter(self._receive, END)):
             name, answer, held, added = unpackb(part)  # tuples in keys arrive as lists
+
+            # `held` has [key, packed value, expiry] for each changed key, and `added` has the order
+            # of new keys. `hashable` turns lists back into tuples.
             found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}
             yield CommandResult(name, answer, found, [hashable(key) for key in added])
         self.has_unread_answer = False
@@ -124,6 +129,7 @@ class TwinProcess:
 def other_zone() -> str:
     """Return a value for TZ in which both the date and the hour differ from ours."""
     # Going 13 hours forward in the afternoon, or back in the morning, always crosses midnight.
+    # With 12, daylight saving time could leave us an hour short, since `timezone` ignores it.
     ahead = -time.timezone // 3600 + (13 if time.localtime().tm_hour >= 12 else -13)
     return f"TWIN{-ahead:+d}"  # POSIX counts hours west of Greenwich
 

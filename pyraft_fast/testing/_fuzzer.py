@@ -29,7 +29,7 @@ from pyraft_fast.testing._values import Overrides, Strategy, values_of
 
 EXAMPLES: Final = 100
 STEPS_MAX: Final = 30
-WRITE_WEIGHT: Final = 3  # weight of each write, relative to a read or an event
+WRITE_WEIGHT: Final = 3  # each write is listed this often among the choices, and each read once
 PARTS: Final = 3  # lists that are joined into one sequence
 VARARGS_MAX: Final = 3  # values for `*args`
 EVENTS: Final = (
@@ -71,7 +71,10 @@ def commands(
 
 
 def _calls(kind: type[Machine], name: str, method: Method, overrides: Overrides) -> Strategy:
-    """Calls of one command, with any number of its optional arguments."""
+    """Calls of one command, with any number of its optional arguments.
+
+    The first `method.least` parameters are required.
+    """
     known = [_arguments(method, parameter, overrides) for parameter in method.parameters]
     args: Strategy = st.one_of(
         *(st.tuples(*known[:count]) for count in range(method.least, len(known) + 1))
@@ -94,6 +97,8 @@ def _arguments(method: Method, parameter: Parameter, overrides: Overrides) -> St
 
     def is_accepted(value: Any) -> bool:
         try:
+            # Encode the value as a Python caller does. `is_typed` says that it is not text to
+            # parse.
             intake.accept(form.plain(value), is_typed=True)
         except CommandError:
             return False
@@ -125,7 +130,7 @@ def fuzz(
     for machine in machines:
         _warn_of_commands_without_arguments(machine, values or {})
 
-    failed: list[tuple[list[Step], BaseException]] = []
+    failed: list[tuple[list[Step], BaseException]] = []  # the steps that ran, and their error
 
     def try_steps(steps: list[Step]) -> None:
         done: list[Step] = []
@@ -204,6 +209,7 @@ def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any
     try:
         return run()
     except HandlerError as error:
+        # A node wraps a command's ordinary exception, such as a KeyError, in a HandlerError.
         if not isinstance(error.__cause__, raises):
             raise
     except RaftException as error:

@@ -35,15 +35,15 @@ class CommandResult(NamedTuple):
     """The outcome of one command."""
 
     name: str
-    answer: bytes
+    answer: bytes  # from `comparable_answer`
     held: dict[Any, Held]  # the value and expiry of each key that it changed
-    added: list[Any]  # the changed keys that come last in their database, as new keys do
+    added: list[Any]  # the order of the keys that it may have added, from `last_keys`
 
 
 class Difference(NamedTuple):
     """A run of a command whose outcome differs from that of its first run."""
 
-    number: int
+    number: int  # the command's position in the history
     where: str  # as in "on node 2"
     before: CommandResult  # the first run
     after: CommandResult
@@ -73,12 +73,19 @@ class History:
 
     def failure(self, name: str, error: BaseException) -> HandlerError:
         """Wrap a handler's exception for its caller, and remember one that should end the test."""
+        # Ctrl-C and `pytest.fail` are meant for the test. A handler's `sys.exit()` only fails its
+        # command.
         if not isinstance(error, (Exception, SystemExit)):
             self.interruption = error
         return failure_of_handler(name, error)
 
     def wrap_read(self, loop: object, function: Handler) -> Handler:
-        """Wrap a read handler, so that it sees a running loop and its errors go to `failure`."""
+        """Wrap a read handler, so that it sees a running loop and its errors go to `failure`.
+
+        A real node runs handlers inside its event loop, where `asyncio.run` fails, for example.
+        `with_loop` makes asyncio see a running loop here too. `unpinned` removes the version from a
+        name such as `orders.get@2`.
+        """
 
         def read(node: Any, words: Words) -> Any:
             try:
@@ -105,11 +112,14 @@ class Recorder:
 
     def watch(self, command: BoundCommand) -> Function:
         """Return the function that the replica runs for a command, which also records the run."""
-        # An envelope (RAFT.ONCE) only carries another write, which is recorded when it runs. The
-        # others here are the nodes' own housekeeping.
+        # `perform` runs a command without recording it. An envelope (RAFT.ONCE) only carries a
+        # retried write, which is recorded when it runs. With the other entries here, nodes compare
+        # their data and agree on versions.
         if command.spec.is_envelope or command.name in (FULL_CHECK, *AGREEMENT_ENTRIES):
             return command.perform
-        # This is the placeholder that stores the leader's result for a machine's write.
+
+        # A built-in command with an `applied` function only stores the result that the leader has
+        # computed for a machine's write. It runs none of the program's code, so it cannot differ.
         if command.is_built_in and command.spec.applied is not None:
             return command.perform
 
@@ -143,6 +153,8 @@ class Recorder:
 
     def _inspect(self, key_recorder: KeyRecorder) -> tuple[dict[Any, Held], list[Any]]:
         """Return the last two fields of the `CommandResult` for the command that has just run."""
+        # This gives (changed keys, keys that were only fetched), or None if the command has cleared
+        # a database or touched too many keys.
         keys = key_recorder.keys()
         if keys is None:
             return {EVERYTHING: (b"", None)}, []
@@ -170,7 +182,7 @@ def last_keys(store: Store, changed: set[Any]) -> list[Any]:
 
 def comparable_answer(answer: Any) -> bytes:
     """Encode an answer for comparison, without the details that may rightly differ."""
-    if isinstance(answer, Wait):
+    if isinstance(answer, Wait):  # a blocking command has found nothing
         answer = "(nothing yet)"
     elif isinstance(answer, (set, frozenset)):  # clients get it in any order
         answer = sorted(answer, key=repr)

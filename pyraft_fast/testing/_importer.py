@@ -4,7 +4,8 @@ A script without a main guard does its work on import. The twin needs only its d
 runs the script up to the first `Cluster(...)` or the first start of a node, and stops there.
 
 To stop it, both of those raise `_ProgramStarts`. The half-run module keeps all that it has defined
-up to that line.
+up to that line. This works only for a file that we run ourselves. Python discards a module whose
+ordinary import fails, so if such a module starts a node, we ask the user for a main guard.
 """
 
 from __future__ import annotations

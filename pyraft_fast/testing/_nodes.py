@@ -28,7 +28,8 @@ M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
 NodeT = TypeVar("NodeT", bound="SimulatedNode")
 
-# A program's node keeps these while it stands for a simulated one.
+# A program's node keeps these while it stands for a simulated one: its cache of proxies such as
+# `node[Orders]`, to which routes may be bound, its parsed flags, and its logger.
 KEPT_ATTRIBUTES: Final = ("_machine_calls", "args", "logger")
 
 
@@ -42,6 +43,7 @@ class SimulatedNode(RaftNode):
     adds_machines = True
 
     def _find(self, machine: type[Machine]) -> Machine:
+        """Look up a machine, and add it first if the test, and not a handler, asks for it."""
         if self.adds_machines and not self.engine.is_handling:
             self.engine.program.add(machine)
         return super()._find(machine)
@@ -87,7 +89,7 @@ class SimulatedNode(RaftNode):
     def wait_ready(self, seconds: float | None = None) -> None:
         """Raise NoAnswer if the node is cut off from a majority. Waiting would not change that."""
         try:
-            self.engine.catch_up().get()
+            self.engine.catch_up().get()  # a linearizable read, which needs a majority
         except RaftException as error:
             raise NoAnswer(f"node {self.nid} is not ready: {error}") from None
 
@@ -124,7 +126,11 @@ class SimulatedNode(RaftNode):
 
 
 def handlers_of(node: RaftNode) -> dict[str, Any]:
-    """The entries that a program has put into a node's handler table, without its callbacks."""
+    """The entries that a program has put into a node's handler table, without its callbacks.
+
+    An entry is a list that begins with the function. Built-in commands and those of machines are
+    left out. Callbacks such as `on_leader` share the table, but are not commands.
+    """
     entries = {name: node.worker.get_handler(name) for name in {*node.worker.names()} - CALLBACKS}
     return {
         name: entry
@@ -156,6 +162,7 @@ def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
     become(real, simulated)
 
     def restore() -> None:
+        # Undo only the attributes that `become` may have set, and leave the program's own alone.
         real.__class__ = kind
         for name in vars(simulated).keys() - before.keys():
             vars(real).pop(name, None)

@@ -7,7 +7,8 @@ The twin process needs the same code, but functions cannot be sent to it. So we 
 of each definition, and the twin imports it from there.
 
 A handler's *entry* is its row in a node's handler table: [function, flags, fewest arguments, most
-arguments]. For a decorated handler, the function is an adapter, whose `adapts` is the original.
+arguments]. A decorated handler has ordinary parameters, so `adapted` wraps it in an *adapter*
+that takes words. `declared(adapter).adapts` is the original, and is None for other functions.
 """
 
 from __future__ import annotations
@@ -37,7 +38,8 @@ class Location(NamedTuple):
     name: str  # qualified name within the module
 
 
-# The machines, and the handlers: each with its name, and its entry with a location for a function.
+# The locations of the machines, and a tuple for each handler: (command name, location of its
+# function, flags, fewest arguments, most arguments).
 ProgramLocations: TypeAlias = "tuple[list[Location], list[tuple[str, Location, str, int, int]]]"
 
 
@@ -59,7 +61,9 @@ def location_of(value: Any) -> Location:
     if module is None or file is None or not name:
         shown = getattr(value, "__qualname__", None) or repr(value)
         raise NotFound(f"{shown} is not defined at the top of a module")
-    is_main = module.__name__ == "__main__"  # under that name, its main guard would run
+
+    # The twin imports the main script under another name, or its main guard would run.
+    is_main = module.__name__ == "__main__"
     return Location(MAIN if is_main else module.__name__, str(file), name)
 
 
@@ -80,7 +84,7 @@ def _as_written(entry: Any) -> Any:
 
 
 class BuiltIn(Worker):
-    """A table of the built-in commands, built once: that takes longer than most tests do."""
+    """The built-in commands. All nodes share one table, since it is slow to build."""
 
     def names(self) -> Iterable[str]:
         """The names of the built-in commands."""
@@ -137,7 +141,7 @@ class ProgramCode(MutableMapping[str, Any]):
         self._nodes.append(node)
 
     def dismiss(self, node: RaftNode) -> None:
-        """Stop updating a node. Nodes of an earlier program are ignored."""
+        """Stop updating a node. One from before `Cluster.upgrade` is not listed, and is ignored."""
         if node in self._nodes:
             self._nodes.remove(node)
 
@@ -147,6 +151,7 @@ class ProgramCode(MutableMapping[str, Any]):
             check_class(kind)
             name = getattr(kind, "machine_name", None)
             for node in self._nodes:
+                # `lineages` has the node's machines by name, so this is another class of that name.
                 if kind not in node.machines and name in node.machines.versions.lineages:
                     raise ConfigError(
                         f"this class and one that the cluster runs are both called {name!r}: call "

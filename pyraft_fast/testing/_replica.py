@@ -59,13 +59,15 @@ class ReplicaOwner(SimulatedTime, Protocol):
 class SimulatedEngine(Engine):
     """Runs the cluster's loop in the thread of each call."""
 
-    running = False  # so the node starts no workers
+    running = False  # there is no serving thread, so the node opens no ports for extra handlers
 
     def __init__(self, replica: InProcessReplica, program: ProgramCode) -> None:
         super().__init__(replica.node, replica.settings)
         self.program = program
         self.owner = replica.owner
         self.group = replica.group
+
+        # Set the fields that a real engine sets when its thread starts.
         self._replica = self._service = replica
         self._loop = replica.loop
         self._ended.clear()
@@ -94,6 +96,8 @@ class SimulatedEngine(Engine):
         return self.drive(partial(super().submit_here, words, target, level))
 
     def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
+        """Run `action`, which completes `future`, on the timeline."""
+
         def start() -> Future:
             self.group.timeline.call_soon(action, self._replica)
             return future
@@ -109,6 +113,8 @@ class SimulatedEngine(Engine):
         if name == "changes" and not shard.role.serving and self.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
 
+        # Make up a command for the function, which takes from 1 word to any number. `waits` keeps
+        # the blocked commands, and runs each again when the data change. The 0 is the main target.
         command = BoundCommand(
             name, lambda node, words: function(), 1, UNLIMITED, shard.dispatch_table.failures
         )
@@ -138,7 +144,7 @@ class SimulatedSender(ProgramSender):
         return ask() if timeout is None else engine.drive(ask)
 
     def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
-        """See `ProgramSender`."""
+        """Send a handler's or a built-in command, whose retries must advance the clock too."""
         engine = cast(SimulatedEngine, self.node.engine)
         return engine.drive(partial(super().retry, words, blocks, timeout))
 
@@ -172,7 +178,7 @@ class InlineSnapshotWriter(SnapshotWriter):
         except RaftException as error:
             self._finish(str(error))
         else:
-            self._finish("")
+            self._finish("")  # no error
 
 
 class InProcessReplica(NodeService):
@@ -196,7 +202,8 @@ class InProcessReplica(NodeService):
         loop: Any = group.timeline
 
         # The null device as a folder ensures that the node reads and creates no files. Real nodes
-        # compare digests and repair a difference, but here it must stay for the history to report.
+        # compare checksums of their data (digests) and repair a difference, but here it must stay
+        # for the history to report.
         node = self.node = SimulatedNode(
             str(number),
             addr_of(number),
@@ -204,6 +211,8 @@ class InProcessReplica(NodeService):
             folder=os.devnull,
             digests="off",
         )
+
+        # These replace the operating system. All clocks show the simulated time.
         system = ServingSystem(
             monotonic=loop.time,
             steady_ms=group.next_time_ms,
@@ -212,11 +221,13 @@ class InProcessReplica(NodeService):
             new_seed=group.new_seed,
             disk=UnsyncedDisk(),
             yield_cpu=lambda: None,
-            memory_bytes=lambda: 0,  # the allocators take 10 ms to walk the heap of a large suite
+            memory_bytes=lambda: 0,  # measuring it takes 10 ms in a large test suite
+            # A real node notes its running call in a mapped file, to identify it after a crash.
             map_mark=lambda path, creates: bytearray(MARK_BYTES),
             make_snapshot_writer=partial(InlineSnapshotWriter, owner),
         )
 
+        # The base class calls this where a real node spawns its consensus process.
         spawn: Any = partial(InMemoryConsensus, group, number, saved)
         super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
 
@@ -225,7 +236,7 @@ class InProcessReplica(NodeService):
             self.shard,
             Recorder(node.store, history, where, saved.command_count, loop),
         )
-        shard.applier.incarnation = number
+        shard.applier.incarnation = number  # by this id, it recognizes its own batches in the log
         shard.applier.trace_with(Tracer(node.store, recorder))
         shard.machine_writes.report_failures_with(history.failure)
         shard.dispatch_table.wrap_read = partial(history.wrap_read, loop)
@@ -240,9 +251,11 @@ class InProcessReplica(NodeService):
     def begin(self) -> None:
         """Join the group, and make the change feed and retried calls wait in simulated time."""
         self.shard.begin()
-        self.node.store.background_jobs.wake = None  # so indexes are built at once
+
+        # With no way to schedule background work, the store builds its indexes at once.
+        self.node.store.background_jobs.wake = None
         self.node.machines.feed.make_future = partial(NextChange, self.owner)
-        self.node.machines.feed.keep()
+        self.node.machines.feed.keep()  # buffer changes even before there is a reader
         self.node._sender = SimulatedSender(self.node, self.loop)
 
     def open(self) -> None:
@@ -251,7 +264,12 @@ class InProcessReplica(NodeService):
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 
     def abort(self) -> None:
-        """Stop at once, and fail all pending calls."""
+        """Stop at once, and fail all pending calls.
+
+        The timeline outlives this replica. So we switch off its work as a leader, which is to run
+        the machines' timers and expire keys. We then fail the blocked commands, the writes in
+        flight and those not yet sent, and deliver these errors.
+        """
         shard, error = self.shard, ClusterDown(f"node {self.number} was restarted")
         self.state.begin_stop()
         self.timers.lead(False)

@@ -4,8 +4,9 @@ Nothing in a test cluster runs in the background, so waiting for an ordinary fut
 `Reply` runs the cluster instead. `take(wait=60)` on an empty queue thus returns at once, with the
 simulated clock a minute later.
 
-A test also gets the very object that a handler returns, while a real client gets only what RESP can
-carry. `as_received` and `warn_if_unsendable` keep a test from passing on that difference.
+A test also gets the very object that a handler returns, while a real client gets only what Redis'
+protocol, RESP, can carry. `as_received` and `warn_if_unsendable` keep a test from relying on an
+answer that no client would get.
 """
 
 from __future__ import annotations
@@ -32,9 +33,10 @@ UNSENDABLE: Final = re.compile(rb"returned an? (\w+), which has no RESP form")
 
 def as_received(command: object, answer: object) -> Any:
     """Return an answer as a RESP3 client would read it. Raises CommandError if none could."""
+    # The 3 is the protocol's version. The encoder needs the command's name for its error message.
     received = decode_resp(encode(answer, 3, SimpleNamespace(name=command)))
     if isinstance(received, ReplyError):
-        raise failure_of(received, OURS)
+        raise failure_of(received, OURS)  # the exception for the reply's error code
     return received
 
 
@@ -89,7 +91,10 @@ class SimulatedTime(Protocol):
 
 
 class Reply(PendingRead):
-    """A future whose `get` and `await` run the test cluster until there is an answer."""
+    """A future whose `get` and `await` run the test cluster until there is an answer.
+
+    Its base class is a future whose blocked read can be cancelled, as `node.until` requires.
+    """
 
     __slots__ = ("_time",)
 
@@ -115,6 +120,9 @@ class Reply(PendingRead):
         source: Future = self
         while source._source is not None:
             source = source._source
+
+        # Its `wait` is set once the command has found nothing, and `is_trying` while the command is
+        # running again. The timeout counts from `born`, when the command arrived.
         if not isinstance(source, Waiter) or source.wait is None or source.is_trying:
             return None
         return math.inf if source.wait.seconds is None else source.born + source.wait.seconds
@@ -122,8 +130,8 @@ class Reply(PendingRead):
     def done(self) -> bool:
         """Whether the answer is there.
 
-        A blocked command is paused when its caller stops waiting, so that it takes no job for
-        nobody. Asking again resumes it, and the cluster must run for it to have another try.
+        A blocked command is paused when its caller stops waiting, so that it takes no item that
+        nobody would receive. Asking again resumes it, and we run the cluster to let it try again.
         """
         if self.is_paused:
             self._unpause()
@@ -137,9 +145,9 @@ class Reply(PendingRead):
         """
         try:
             if self.done() or self._time.wait_for(self, timeout):
-                timeout = 0
+                timeout = 0  # the answer is there, so no real time needs to pass
         except BaseException:
-            self._give_up()
+            self._give_up()  # pauses the command
             raise
         return super().get(timeout)
 

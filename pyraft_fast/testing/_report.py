@@ -5,6 +5,10 @@ For example:
     the nodes ended up with different data:
       bill left a different key a in another process: 20 instead of 30
         command 1: bill a 10
+
+A `Difference` has two results of one command: `before` from its first run, and `after` from the
+later run that `where` names. In each, `held` has the value and expiry of every changed key, and
+`added` has the order of the new keys. That order matters, because later commands can see it.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ from pyraft_fast._tools.replay.differences import (
 )
 from pyraft_fast.testing._history import EVERYTHING, Difference, History
 
-SHOWN_MAX: Final = 8  # commands
+SHOWN_MAX: Final = 8  # the most commands that a report describes
 PARTS_MAX: Final = 4  # differences per command
 ADVICE: Final = (
     "A plain handler may depend only on its arguments, the data, node.now() and node.random. Look "
@@ -77,7 +81,7 @@ def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
 def _key_parts(key: Any, one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
     """Yield the phrases for one key, or none if both runs left it the same."""
     _, where, before, after = one
-    if key == EVERYTHING:
+    if key == EVERYTHING:  # the placeholder for a run whose keys could not be tracked
         yield f"touched more keys {where} than can be compared"
     elif key not in after.held:
         yield f"did not touch {shown_key(key)} {where}"

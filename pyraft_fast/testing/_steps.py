@@ -55,6 +55,8 @@ class CommandStep(NamedTuple):
         method = shape_of(self.machine).methods[self.name]
         if not method.keywords:
             return self.args, {}
+
+        # `keywords` names the last of the parameters. Optional ones may be missing from `args`.
         count = len(method.parameters) - len(method.keywords)
         return self.args[:count], dict(zip(method.keywords, self.args[count:], strict=False))
 
@@ -97,7 +99,7 @@ def code_of(value: Any) -> str:
     parts = ", ".join(map(code_of, value)) if kind in (list, set, tuple) else ""
     if kind is list:
         return f"[{parts}]"
-    if kind is set and value:
+    if kind is set and value:  # "{}" would be a dict, so an empty set is left to `repr`
         return "{" + parts + "}"
     if kind is tuple:
         return f"({parts},)" if len(value) == 1 else f"({parts})"
@@ -112,13 +114,13 @@ def _keyword_argument(keyword: str, value: Any) -> str:
 
 def keywords_of(cls: Any) -> dict[str, str]:
     """Map the fields that a record's constructor takes to their keywords, which may be aliases."""
-    if hasattr(cls, "__attrs_attrs__"):
+    if hasattr(cls, "__attrs_attrs__"):  # a class of the attrs library
         return {field.name: field.alias for field in cls.__attrs_attrs__ if field.init}
     if dataclasses.is_dataclass(cls):
         names = [field.name for field in dataclasses.fields(cls) if field.init]
     else:
         names = [field.name for field in list_fields(cls)]
-    aliases = models.aliases_of(cls)
+    aliases = models.aliases_of(cls)  # pydantic's
     return {name: aliases.get(name, name) for name in names}
 
 

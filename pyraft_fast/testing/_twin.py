@@ -26,7 +26,9 @@ from pyraft_fast.testing._breakpoints import skipping_breakpoints
 END: Final = b""
 FAILED: Final = b"failed"
 BLOCK_BYTES: Final = 1 << 20
-AHEAD_SECONDS: Final = 400 * 24 * 3600 + 12_345  # how far the clock is shifted
+# How far the clock is shifted: over a year and some odd hours, so that the date and the time
+# differ.
+AHEAD_SECONDS: Final = 400 * 24 * 3600 + 12_345
 VALUES: Final = ("17", "18")  # for environment variables; valid as text and as numbers
 
 
@@ -92,10 +94,13 @@ def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
     # Changing the class also affects modules that have done `from os import environ`.
     os.environ.__class__ = OtherEnvironment
     try:
+        # Our history is empty, so it finds no differences, and the label is never shown.
         replay_log(program, entries, history, "there")
     finally:
         os.environ.__class__ = environment
 
+    # Each result has the command's name, its answer, [key, value, expiry] for each changed key, and
+    # the order of its new keys. The test's process compares them with its own.
     return (
         packb([name, answer, [[key, *value] for key, value in held.items()], added])
         for name, answer, held, added in history.results
@@ -107,7 +112,7 @@ def main() -> None:
     requests = Connection(int(sys.argv[1]), writable=False)
     answers = Connection(int(sys.argv[2]), readable=False)
     shift_clock()
-    random.seed(1)
+    random.seed(1)  # so that a handler that uses `random` gets repeatable numbers here
     while True:
         try:
             request = unpackb(requests.recv_bytes())

@@ -101,9 +101,9 @@ def values_of(kind: Any, overrides: Overrides = PLAIN) -> Strategy:
         return st.deferred(lambda: _records(kind, overrides))  # it may have fields of its own type
     if underlying(kind) is not kind:  # a type alias, which may contain itself
         return st.deferred(lambda: values_of(underlying(kind), overrides))
-    if models.standard_type(kind) is not None:
+    if models.standard_type(kind) is not None:  # such as datetime, for pydantic's AwareDatetime
         return values_of(models.standard_type(kind), overrides)
-    if models.is_custom(kind):
+    if models.is_custom(kind):  # a type without fields that pydantic can validate
         return _parsed(kind)
     return st.from_type(kind)
 
@@ -112,7 +112,7 @@ def _records(kind: Any, overrides: Overrides) -> Strategy:
     """Return a strategy for a record class. Fields with a default are sometimes left out."""
     cls = get_origin(kind) or kind
     hints = hints_of(kind)
-    keywords = keywords_of(cls)
+    keywords = keywords_of(cls)  # the constructor's keyword for each field that it takes
 
     # pydantic keeps a field's constraints apart from its type, so put them back together.
     for name, declared in models.fields_of(cls).items():
@@ -151,7 +151,10 @@ def _parsed(kind: Any) -> Strategy:
 
 
 def _integers_within(bounds: dict[str, Any]) -> Strategy:
-    """Integers up to and including the bounds, or else as far as they can be stored."""
+    """Integers between the bounds. A missing bound is that of 64 bits, which can be stored.
+
+    Exclusive bounds ("gt", "lt") are included too, since the caller filters the values.
+    """
     least = bounds.get("ge", bounds.get("gt", -(2**63)))
     most = bounds.get("le", bounds.get("lt", 2**63 - 1))
     return st.integers(int(least), int(most))
@@ -160,6 +163,8 @@ def _integers_within(bounds: dict[str, Any]) -> Strategy:
 def _constrained(plain: Any, metadata: Sequence[Any], overrides: Overrides) -> Strategy:
     """Return a strategy for `Annotated[plain, *metadata]` that satisfies its constraints."""
     values = values_of(plain, overrides)
+
+    # `is_argument=False` leaves out pydantic's validator functions, which `_fuzzer` runs itself.
     check = check_of(plain, metadata, is_argument=False)
     if check is None:
         return values
