@@ -5,8 +5,11 @@ would be too slow, so the handler's digest sees only a few items, and the key is
 database's `unchecked` keys. This module proposes a FULL_CHECK entry with the oldest such keys. All
 nodes then digest them at the same index of the log (`_commands.state.full_checks`).
 
+`unchecked` maps each key, oldest first, to the set of the handlers that have read it since its last
+check. Any of them may have changed the container in place.
+
 Checks are rate-limited. Each adds the number of values that it visited to `FullChecks.cost`, and we
-subtract VALUES_PER_SECOND every second. The leader proposes the next check when nothing is left.
+subtract VALUES_PER_SECOND every second. The leader proposes the next check when `cost` is 0 again.
 
 Snapshots do not hold the `unchecked` keys, so a leader that has loaded one may not know them all. A
 follower therefore proposes a check itself if its oldest key has waited too long.
@@ -38,12 +41,12 @@ class CheckScheduler:
         self._store = store
         self._checks = store.databases.full_checks
         self._propose = propose
-        self._seconds = 0
+        self._seconds = 0  # counts the calls of `second_passed` while serving; our clock
         self._last_database = 0  # the one that was checked last; databases take turns
         # On a follower, the set that `unchecked` holds for its oldest key. A key that is checked
         # and then fetched again gets a new set, so the identity shows whether a check has happened.
         self._awaited: object = None
-        self._awaited_since = 0
+        self._awaited_since = 0  # in `_seconds`: when the rate limit lets the leader check that key
 
     def second_passed(self, is_serving: bool, is_leader: bool, now_ms: int) -> None:
         """Propose a check if one is due. `now_ms` is the log's clock."""
@@ -72,8 +75,8 @@ class CheckScheduler:
     def _is_paused(self, now_ms: int) -> bool:
         """Whether checks must wait because one has led to a repair in the last minute.
 
-        At older agreement levels, such a repair does not suspend the handler that is to blame.
-        Without a pause, one repair would follow the other.
+        Below the level SUSPECTED_HANDLERS, such a repair does not suspend (disable) the handler
+        that is to blame. Without a pause, one repair would follow the other.
         """
         if self._store.level >= rules.SUSPECTED_HANDLERS:
             return False
@@ -100,6 +103,7 @@ def _oldest_keys(store: Store) -> list[object]:
     keys: list[object] = []
     length = 0
     for key in islice(store.tracker.stored.unchecked, KEYS_MAX):
+        # A handler may also use keys that are no strings, such as numbers. They count as 1.
         length += len(key) if isinstance(key, (str, bytes)) else 1
         if keys and length > KEYS_LENGTH_MAX:
             break

@@ -84,6 +84,7 @@ _BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a
 
 
 # Reports are by far the most frequent notes, so they are recognized and decoded in one step each.
+# `[:-4]` cuts off the four zeros, and leaves the array's header, the kind and the version.
 REPORT_PREFIX: Final = packb([REPORT, VERSION, 0, 0, 0, 0])[:-4]
 _decode_report: Final = msgpack.Decoder(
     tuple[int, int, Unsigned, Unsigned, list[Unsigned], list[Unsigned]]
@@ -94,7 +95,7 @@ def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
     """Encode a note in msgpack."""
     if isinstance(note, DigestReport):
         sums = [*note.sampled, *(note.every or ())]
-        flat = [word for pair in note.pairs for word in pair]
+        flat = [word for pair in note.pairs for word in pair]  # index, digest, index, ...
         return packb([REPORT, VERSION, MODES.index(note.mode), note.index, sums, flat])
     if isinstance(note, DigestRequest):
         return packb([ASK, VERSION, note.low, note.high])
@@ -127,6 +128,7 @@ def _decode_other(fields: Any, what: str) -> DigestReport | DigestRequest | Dige
         return None
     if head.kind == ASK:
         return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
+    # In a report, these four are the mode, the index, the sums and the pairs.
     low, high, first, second = convert(fields[2:6], _BODY, what)
     if head.kind == REPORT:  # of a later release, with more fields
         return _report(low, high, first, second)
@@ -164,6 +166,7 @@ class PeerDigests:
         if mine.since == theirs.since:
             return apart == 0, True
 
+        # Each new starting index adds an offset, so bound their number.
         if len(self.bases) > WAITING_MAX:
             self.bases.clear()
         base = self.bases.setdefault((every, mine.since, theirs.since), apart)
@@ -221,7 +224,7 @@ class DigestComparer:
         return not self._incarnations
 
     def receive(self, nid: str, report: DigestReport) -> None:
-        """Process another node's report. Reports from non-members are ignored."""
+        """Process a member's report. It is ignored if we are in mode `off`, where `every` is 0."""
         if nid not in self._incarnations or not self._running_digest.every:
             return
         peer = self._peers.get(nid)
@@ -273,8 +276,8 @@ class DigestComparer:
         else:
             same, whole = peer.same_sums(mine.sampled, report.sampled, False)
 
-        # Only sums with the same start can clear a known difference. With different starts, it may
-        # be hidden in their offset.
+        # Only sums with the same start (`whole`) can clear a known difference. With different
+        # starts, it may be hidden in their offset.
         if not same:
             peer.differ(report.index)
         elif whole or not peer.differs:
@@ -310,7 +313,8 @@ class DigestComparer:
     def agreed(self) -> int:
         """The highest index up to which a majority is known to have this node's data.
 
-        It is computed like Raft's commit index. A node in mode `off` counts as always agreeing.
+        It is computed like Raft's commit index. A node in mode `off` sends no digests, so waiting
+        for it would never end. It counts as agreeing up to NEVER.
         """
         if not self.voters:
             return self._running_digest.index

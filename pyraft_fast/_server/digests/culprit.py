@@ -95,6 +95,7 @@ class CulpritSearch:
         high = self.index or min(peer.differs for peer in peers)
         low = self.index or min(high, *(peer.agreed + 1 for peer in peers))
         where = f"entry {high}" if low == high else f"entries {low} to {high}"
+        # ONCE is only the wrapper that makes a retry safe, so its name would not help the operator.
         names = [name for name in self._running_digest.names_between(low, high) if name != ONCE]
         more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
         what = f"one of {', '.join(map(repr, names[:NAMES_SHOWN]))}{more}" if names else "a command"

@@ -2,7 +2,7 @@
 
 Each reply is tagged with the applied index at the time it was made. Replies are sent in order, once
 a majority of voters agrees up to that index. A reply that is not confirmed in time may be wrong, so
-its connection is closed instead, which means the same to a client as UNCERTAIN.
+its connection is closed instead. The client then cannot know whether its command has run.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class HeldReplies:
         self._arm = arm
         self._held: deque[HeldReply] = deque()
         self._nbytes = 0
-        self._released_at = float("-inf")
+        self._released_at = float("-inf")  # the loop's time when a reply was last confirmed
 
     @property
     def idle(self) -> bool:
@@ -99,7 +99,11 @@ class HeldReplies:
             first.receiver.release(first.answer)
 
     def sweep(self, now: float) -> None:
-        """Drop the replies that have waited too long, unless earlier ones are being confirmed."""
+        """Drop the replies that have waited too long.
+
+        Nothing is dropped within ANSWER_SECONDS of a confirmation. The other nodes are then making
+        progress, and may only be slow.
+        """
         if now < self._released_at + ANSWER_SECONDS:
             return
         while self._held and self._held[0].deadline <= now:

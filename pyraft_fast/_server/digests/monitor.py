@@ -4,7 +4,7 @@
 the messages and the timers. When it learns of a difference, it starts a search for the culprit and
 tells `_server.repair`, which may call back:
 
-- `hold`, to serve no clients until a majority has confirmed this node's data;
+- `hold`, to *hold* the clients: none is served until a majority has confirmed this node's data;
 - `forget`, to compare afresh after a repair;
 - `halt`, to stop this node with a message that names the entry and the command.
 """
@@ -97,7 +97,7 @@ class DivergenceMonitor:
         self._link, self._state = link, state
         self._folder, self._disk = settings.folder, disk
         self._reported_at = 0.0  # the loop's time at our last report
-        self._will_report = False
+        self._will_report = False  # a timer for `_send_late` is running
         self._compared_index = 0  # the index at the last `turn`
         self._warned: set[str] = set()  # the differing nodes that we have logged
         self._awaited = 0  # the entry up to which a majority must agree before clients are served
@@ -114,18 +114,20 @@ class DivergenceMonitor:
     def turn(self) -> None:
         """Compare and report newly applied entries, before any reply is sent."""
         running_digest, comparer = self.running_digest, self.comparer
+        # `every` is the sampling interval, and is 0 in mode `off`.
         if (
             running_digest.every
             and running_digest.index != self._compared_index
             and not self._state.is_halted
         ):
             self._compared_index = running_digest.index
-            waited = comparer.waits
+            waited = comparer.waits  # some reports are about entries that we had not applied yet
             if waited:
                 comparer.applied()
 
             # If any node is in mode `all`, its replies wait for our report, so we send it at once.
-            # Otherwise one report covers all entries of REPORT_SECONDS.
+            # Otherwise one report covers all entries of REPORT_SECONDS. `fresh` holds the digests
+            # of the sampled entries that we have not reported yet.
             if comparer.is_asked_for_all or (running_digest.fresh and self._is_due()):
                 self._send_report()
             elif (
@@ -172,7 +174,7 @@ class DivergenceMonitor:
         """Handle a note from another node."""
         try:
             note = decode(data)
-            if note is None:
+            if note is None:  # it has another version, as the note of a stuck node does
                 self.peers.receive(nid, data)
                 return
         except ProtocolError as error:

@@ -10,13 +10,23 @@ Handlers written for pyraft often call `time.time()`, and their node must still 
 So a single node merely warns if a handler may be the cause, and no file of the program has changed.
 This exception does not apply with `--on-divergence stop`, or under `pyraft-fast dev`.
 
-Under `pyraft-fast dev`, the records have a second use: an edited handler may replay the log for as
-long as its outcomes match them.
+`pyraft-fast dev` is the development mode, which restarts the nodes after each edit. There the
+records have a second use: an edited handler may replay the log for as long as its outcomes match
+them. `Versions.set_comparing` turns that on and off.
 
 An outcome consists of two digests: `machines` for the commands of machines, and `keys` for all
 others. A record also names the index of the record before it, and so states that the entries in
 between had no outcome. A missing record only leaves its entries unchecked, so disk errors are
 logged and never stop the node. `_storage.outcomes` has the file format.
+
+`Versions` chooses the code for each logged command. We ask it these questions:
+
+    mine.offers   which write commands does this program have?
+    used          which of them has the log run since the newest snapshot?
+    accepted      which run with newer code than the log was written with?
+    on_trial      which run with an edit that may be harmless, as long as their outcomes match?
+    may_accept    has an operator allowed the results to change?
+    has_others    does the cluster have other members?
 """
 
 from __future__ import annotations
@@ -89,14 +99,16 @@ class OutcomeLog:
         self._loop = loop
         self._settings = settings
         self._versions, self._stall = versions, stall
+        # It collects the current entry's digests. `is_on` is False at levels that have no outcomes,
+        # and `has_handlers` is True once any write handler has run.
         self._outcome: Outcome = host.store.outcome
         self._files: OutcomeFiles | None = None
         self._incarnation = 0
         self._recorded = RecordedOutcomes()  # of the entries still to be replayed
         self.recorded_index = 0  # the last entry that an earlier run has recorded
         self._since = 0  # entries after this one are not in any record yet
-        self.unwritten: list[bytes] = []
-        self._will_sync = False
+        self.unwritten: list[bytes] = []  # encoded records, for `write`
+        self._will_sync = False  # a sync is scheduled or running
         self._warned: set[str] = set()
         stall.may_have_run = self._may_have_run
 
@@ -119,8 +131,9 @@ class OutcomeLog:
         except OSError as error:
             self._warn_of_disk(error)
 
-        # If the program has write handlers, take the checksums of its files now. Later, clients
-        # would have to wait for that, and a deployment may have replaced the files.
+        # If the program has write handlers (writes that belong to no machine), take the checksums
+        # of its files now. Later, clients would have to wait for that, and a deployment may have
+        # replaced the files.
         self._program_files.read()
         self._versions.refresh()
         if not all(map(self._versions.machines.machine_of, self._versions.mine.offers)):
@@ -154,6 +167,7 @@ class OutcomeLog:
     def _check_replayed(self, index: int, term: int, machines: int, keys: int) -> bool:
         """Compare a replayed entry with its record. Return whether it needs a new record."""
         has_outcome = bool(machines or keys)
+        # This is (machines, keys), or None if no record covers the entry in this term.
         recorded = self._recorded.take(index, term, has_outcome)
         if recorded is not None and recorded != (machines, keys):
             return self._excuse_or_stall(index, is_machine=recorded[0] != machines)
@@ -170,7 +184,8 @@ class OutcomeLog:
         """Whether, under `pyraft-fast dev`, a matching outcome fails to prove an edit harmless.
 
         An outcome covers only part of a large container. If an edited handler has run and such a
-        container is still unchecked, it may hold other data than in the first run.
+        container still awaits its full digest (`check_scheduler`), it may hold other data than in
+        the first run.
         """
         versions = self._versions
         has_run_edits = not versions.accepted.keys().isdisjoint(versions.used)
@@ -219,7 +234,10 @@ class OutcomeLog:
         return True
 
     def export(self, first: int, last: int) -> bytes:
-        """The outcomes of some applied entries, for an archive. Those without one are left out."""
+        """Encode the outcomes of applied entries, so that a restore can check its replay.
+
+        Entries without an outcome are left out.
+        """
         if self.unwritten:
             self.write()
         try:
@@ -302,6 +320,7 @@ class OutcomeLog:
             return
         try:
             log = segments(self._disk.listdir(self._settings.folder), self._host.nid)
+            # A restore may replay any entry that the log still has, even one before the snapshot.
             dropped_index = min([index, *(segment.first_index - 1 for segment in log)])
             if self._files.previous_index() <= dropped_index:
                 self._files.rotate()

@@ -18,10 +18,11 @@ STUCK_NOTE: Final = [6, 2]  # kind and version; older releases ignore it
 STUCK_SECONDS: Final = 0.5  # for which such a note is valid
 REPORT_SECONDS: Final = 2.5  # for which a report is valid; idle nodes send one a second
 
-# The values of `Stuck.rank`, which says whether a node could go on with its own data.
-CANNOT_GO_ON: Final = 0
-NEEDS_CONSENT: Final = 1  # of an operator
-MAY_GO_ON: Final = 2
+# The values of `Stuck.rank`, which says whether a node could resume the log from its own data,
+# without a snapshot. That may change results that clients have seen.
+CANNOT_GO_ON: Final = 0  # it lacks the handler, or has stopped in the middle of an entry
+NEEDS_CONSENT: Final = 1  # it could, if an operator sends it RAFT.ACCEPT
+MAY_GO_ON: Final = 2  # it could, and is allowed to, as by `--accept-changes`
 
 
 class Stuck(NamedTuple):
@@ -46,7 +47,7 @@ class Peers:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._reports: dict[str, tuple[int, float]] = {}  # by node: (index, when that expires)
-        self._stuck: dict[str, tuple[Stuck, float]] = {}
+        self._stuck: dict[str, tuple[Stuck, float]] = {}  # by node: (note, when that expires)
 
     def reported(self, nid: str, index: int) -> None:
         """Record that a node has just reported its digests up to `index`."""

@@ -32,7 +32,7 @@ MODES: Final = (OFF, SAMPLED, ALL)
 SAMPLE_EVERY: Final = 16  # entries; this costs less than 2 % of the serving side's CPU
 ENTRIES_MAX: Final = 4096  # digests that are kept
 COMMANDS_MAX: Final = 64 * 1024  # digests of commands that are kept
-WORD: Final = (1 << 64) - 1
+WORD: Final = (1 << 64) - 1  # the mask that keeps a sum within 64 bits
 
 
 class Sum(NamedTuple):
@@ -43,7 +43,7 @@ class Sum(NamedTuple):
 
 
 class DigestedEntry(NamedTuple):
-    """A digested entry and the sums up to it. `every` is None except in mode `all`.
+    """A digested entry and the sums up to it. `every` is the sum `all`, or None in other modes.
 
     For the last entry of a snapshot only the sums are known, and `digest` is None.
     """
@@ -90,7 +90,7 @@ class RunningDigest:
         self._details: dict[int, tuple[list[str], array[int]]] = {}
         self._details_order: deque[int] = deque()
         self._commands = 0  # in `_details`
-        self._removed = 0  # `Store.removed` when the current entry began
+        self._removed = 0  # the store's count of expired keys when the current entry began
 
     def begin(self) -> None:
         """Start collecting changes for a sampled entry, and discard any from before it."""
@@ -110,7 +110,7 @@ class RunningDigest:
 
     def end(self, index: int) -> None:
         """Add the entry that was just applied to the sums, and remember its digests."""
-        outcome, log = self._store.outcome.take()
+        outcome, log = self._store.outcome.take()  # `log` is [command name, digest, ...]
         if not self.every:
             return
 
@@ -147,6 +147,7 @@ class RunningDigest:
         """Stop collecting. Return the entry's digest, and [name, digest, ...] of its commands."""
         self._store.databases.is_digesting = False
         log = self._store.databases.take_touched()
+        # Expiry removes keys outside any command, so their number is digested here.
         digest = mix(index, self._store.removed - self._removed)
         for word in log[1::2]:
             digest = mix(digest, word)
@@ -172,7 +173,7 @@ class RunningDigest:
         return Sum(self._all_since, self._all_total) if self.mode == ALL else None
 
     def take_fresh(self, most: int) -> list[tuple[int, int]]:
-        """Take the unreported digests, keeping only the newest `most`."""
+        """Return the newest `most` unreported digests (all for 0), and mark all as reported."""
         fresh, self.fresh, self.has_new_outcomes = self.fresh, [], False
         return fresh[-most:]
 
@@ -218,7 +219,11 @@ class RunningDigest:
     # Snapshots
 
     def saved(self) -> tuple[int, ...]:
-        """Return the sums for a snapshot or a repair entry, as (since, total) once or twice."""
+        """Return the sums for a snapshot or a repair entry.
+
+        The result is (since, total) of `sampled`, followed in mode `all` by those of `all`. It is
+        empty in mode `off`.
+        """
         if not self.every:
             return ()
         return (*self.sampled, *(self.all or ()))

@@ -15,11 +15,27 @@ class of the program whose fields are replicated. The *gate* decides whether a c
 node is *serving* while it has a leader to work with, and *current* once it has caught up with the
 log. pyraft is the library whose programs and files we accept.
 
+More terms:
+
+- A *worker* is either a table of handlers (`worker_map`; additional ones have their own ports), or
+  one of the processes of a web server, which share a node (`_server.relay`).
+- A command is a list of *words*. Its *target* is a number that selects the handler table and the
+  database. 0 is the main table, and SYSTEM_TARGET marks commands that nodes write themselves.
+- In the shard, the *proposer* sends writes to consensus, the *applier* runs committed entries, and
+  the *read queue* holds reads until the data are fresh enough. `link` is the connection to
+  consensus, and `saving` writes snapshots. `waits` has the blocked commands, such as BLPOP.
+- The *agreement* is the replicated record of what commands mean. Its *level* is the version of the
+  built-in behaviour that all nodes follow. The *log's clock* is the time that entries carry.
+- An *incarnation* identifies one set of a node's files. A node that starts empty gets a new one.
+- Our `Future` takes a result or an error through `set`. An exception in a callback from
+  `add_serving_callback` stops the node.
+
 Threads
 -------
 One thread, the serving or "loop" thread, runs the client sockets, the handlers and the log's
-entries, on uvloop. Callbacks, leader tasks, the watchdog, the status page and additional workers
-have their own threads. Snapshots, exports, large migrations and suspect writes run in a temporary
+entries, on uvloop. Callbacks, the program's leader tasks, the status page, additional handler
+tables and the *watchdog*, which notices commands that hang, have their own threads. Snapshots,
+exports, large migrations and writes that are suspected of hanging or crashing run in a temporary
 fork.
 
 Rules

@@ -38,4 +38,5 @@ def _keeps_alive(thread: threading.Thread) -> bool:
     """Whether this thread keeps the program running."""
     if thread is threading.main_thread() and getattr(threading, "_SHUTTING_DOWN", False):
         return False  # from Python 3.13 on, gevent makes it seem alive to the end
+    # Threads of this module do not count, or they would wait for themselves and each other.
     return thread.is_alive() and not thread.daemon and not thread.name.startswith(PREFIX)

@@ -29,13 +29,14 @@ def report(settings: Settings, warnings: list[str], logfile: str | None) -> list
     """
     _check_writable(Path(settings.folder), logfile)
 
-    # Load the configured users into a throwaway store, which checks their rules.
+    # Load the password and the configured users into a throwaway store. `restrict` checks their ACL
+    # rules against the built-in commands.
     users = Store().databases.users
     users.ask_for(settings.password)
     restrict(users, settings, Catalogue(MergedWorker(None, BaseWorker(), RedisWorker()).table))
 
     warnings = [*warnings, *check_files(settings), *config_warnings(settings)]
-    warnings += exposure(settings, users.lets_in)
+    warnings += exposure(settings, users.lets_in)  # ports that strangers could use
     lines = [f"warning: {text}" for text in warnings]
     if users.configured:
         lines.append(f"users: {', '.join(users.configured)}")
@@ -53,5 +54,6 @@ def _check_writable(folder: Path, logfile: str | None) -> None:
     if not logfile:
         return
     place = logfile if os.path.exists(logfile) else Path(logfile).absolute().parent
+    # The data folder may not exist yet, and has been checked above.
     if place != folder and not os.access(place, os.W_OK):
         raise ConfigError(f"cannot log to {logfile}")

@@ -1,15 +1,21 @@
 """Runs a node's serving loop in a thread, and gives other threads safe access to it.
 
 `start` acquires the folder, lock and ports in the caller's thread, so errors are raised there.
-`stop` releases them within its time limit, even if something hangs. In between, commands from other
-threads are queued to the loop, and futures carry the answers back.
+`stop` releases them even if something hangs, and exceeds its time limit only for a last snapshot.
+In between, commands from other threads are queued to the loop, and futures carry the answers back.
 
 The workers of a web server share one node. In a worker that does not run it, `remote` is set, and
 calls are forwarded to the process that does. Methods whose names end in `_here` never forward.
 
 Two shortcuts avoid waking the loop. A *direct read* runs in its caller's thread, under locks that
-keep the loop from the data (`clients.direct`). A lone write may be proposed by its caller's thread
-too. If a thread would deadlock by waiting for a future, we name it as that future's `giver`.
+keep the loop from the data (`clients.direct`). And while writes come one at a time, the idle
+proposer *delegates*: it lets the next caller's thread send its write to consensus.
+
+If a thread would deadlock by waiting for a future, we store its id in that future's
+`resolver_thread_id`, which forbids the wait.
+
+A *read level* says how fresh a read's data must be. It has nothing to do with the agreement's
+level.
 """
 
 from __future__ import annotations
@@ -79,6 +85,7 @@ logger = get_logger(__name__)
 STOP_SECONDS: Final = 5.0
 SETTLE_SECONDS_MAX: Final = 10.0  # after a start, for members to report their commands
 INFO_SECONDS_MAX: Final = 1.0  # that another thread waits for the loop to gather INFO
+# The caller that the gate sees when a handler sends a command.
 HANDLER: Final = Caller(is_nested=True)
 CALLS_PER_TURN: Final = 1024  # in-process commands dispatched before sockets are polled again
 SpawnMaker = Callable[[Settings, socket.socket, int], Spawn]
@@ -122,7 +129,8 @@ class Engine:
     Tests pass `spawn(settings, peer_listener, lock_fd)` to replace the consensus process.
     """
 
-    uses_folder = True  # False for `replay`, which must neither lock a folder nor share its node
+    # False in the tool that replays a log, which must neither lock a folder nor share its node.
+    uses_folder = True
 
     def __init__(self, host: Host, settings: Settings, spawn: SpawnMaker = child.spawner) -> None:
         self._host = host
@@ -140,11 +148,12 @@ class Engine:
         self.on_event: Callable[[], None] | None = None  # called when the role may have changed
         self._callbacks = Callbacks(host)
         self._service: NodeService | None = None
-        self._indexed: NodeService | None = None  # once it has caught up and built its indexes
+        # The last service that has caught up and built its machines' indexes.
+        self._indexed: NodeService | None = None
         self._listeners: list[socket.socket] = []
         self._lock_fd = -1
         self._calls: deque[Call] = deque()
-        self._calls_queued = False
+        self._calls_queued = False  # `_dispatch_calls` is scheduled
         self._ended = threading.Event()
         self._ended.set()
 
@@ -214,7 +223,7 @@ class Engine:
         return service.shard.applier.members if service is not None else NOBODY
 
     def cluster(self) -> int:
-        """The id of the cluster that the change feed belongs to, or 0 if that is not known yet."""
+        """The id of the cluster whose changes `node.changes` reports, or 0 if not known yet."""
         remote = self.elsewhere()
         return self.members.cluster if remote is None else remote.cluster()
 
@@ -228,7 +237,8 @@ class Engine:
         if service is None or not self.in_loop():
             return independent_random(OS.new_seed())
         store = self._host.store
-        # A node that is not current may be replaying entries from before the level rose.
+        # At old agreement levels the cluster has no seed, so warn the running handler that its
+        # numbers may repeat. Do not warn during a replay, since the level may have risen later.
         if not store.databases.seed and store.tracker.handler and service.availability.is_current:
             store.databases.warnings.warn(store.tracker.handler, REPEATING_NUMBERS)
         return service.shard.applier.rng
@@ -246,7 +256,7 @@ class Engine:
 
     @property
     def hung(self) -> str:
-        """Why the serving thread will not go on, or ""."""
+        """Describe the write in which the serving thread is stuck, or return ""."""
         return "" if self._service is None else self._service.shard.watchdog.write_watch.hung
 
     def info(self) -> dict[str, Any]:
@@ -310,7 +320,11 @@ class Engine:
 
     @property
     def knows_users(self) -> bool:
-        """Whether the node knows enough of the users to say who may see its status."""
+        """Whether the node knows enough of the users to say who may see its status.
+
+        Users are replicated, so a node that is behind may still have a revoked password. Until it
+        has caught up, we go by its saved copy of the users, if that is good enough for INFO.
+        """
         service = self._service
         if service is None or not service.state.started.done():
             return False
@@ -374,16 +388,18 @@ class Engine:
     def _acquire_resources(self) -> None:
         """Lock and prepare the folder, and bind the ports. `_undo_start` cleans up on failure."""
         settings, users = self.settings, self._host.store.databases.users
-        restrict(users, settings, Catalogue(self._host.worker_map[0].table))
+        restrict(users, settings, Catalogue(self._host.worker_map[0].table))  # loads ACL users
         startup.make_folder(settings.folder)
         self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
         startup.clean_folder(settings.folder, settings.nid)
 
+        # Pick up a backup that `pyraft-fast restore` has left, and adjust its machines' counters
+        # and timers, for which that tool may have lacked the classes.
         settings.load = settings.load or restored(settings.folder, settings.nid)
         machines: ProgramMachines | None = getattr(self._host, "machines", None)
         versions = MachineVersions() if machines is None else machines.versions
         finish_adjusting(settings.folder, settings.nid, versions.kinds_of)
-        refuse_diverged(settings.folder, settings.nid)
+        refuse_diverged(settings.folder, settings.nid)  # if it stopped because its data differed
         for line in check_files(settings) + startup.config_warnings(settings):
             self._host.log_warn(line)
 
@@ -396,7 +412,7 @@ class Engine:
 
     def _start_thread(self) -> None:
         bare_loop = new_loop()
-        loop: Any = ServingLoop(bare_loop)
+        loop: Any = ServingLoop(bare_loop)  # tells our callbacks from the program's
         client_listener, peer_listener, *others = self._listeners
         self._loop = loop
         forks.watch(self)
@@ -439,6 +455,8 @@ class Engine:
         asyncio.set_event_loop(loop)
         run_greenlets(loop)
         self._ident = threading.get_ident()
+        # From now on only this thread may change the data, and not from the program's own
+        # callbacks.
         self._host.store.tracker.reserve(service.is_in_programs_callback)
 
         try:
@@ -461,7 +479,10 @@ class Engine:
             self._refuse_calls()  # from now on `submit` sees `_ended` and refuses calls itself
 
     def shutdown_asked(self) -> None:
-        """Tell the other nodes if it is a machine's write that stops this one."""
+        """If a machine's write has asked for the shutdown, report it to the others as a crash.
+
+        Otherwise a timer that does so would stop each next leader too.
+        """
         if self._service is not None and self.in_loop():
             self._service.shard.supervisor.shutdown_asked()
 
@@ -471,7 +492,7 @@ class Engine:
             self._service.is_cluster_stopping = True
 
     def stop(self, timeout: float = STOP_SECONDS) -> None:
-        """Shut down cleanly and release all resources, within about `timeout` seconds.
+        """Shut down cleanly, within about `timeout` seconds plus the time for a last snapshot.
 
         In the serving thread it only starts the shutdown.
         """
@@ -520,7 +541,7 @@ class Engine:
             self._service.front.release_sockets()
             self._service.shard.supervisor.forked()
             if not self.in_direct_read():
-                self._service.direct.thread = 0
+                self._service.direct.thread = 0  # another thread's read does not go on in the child
 
     # Commands of this process
 
@@ -545,7 +566,10 @@ class Engine:
         return bool(service and (service.handling if self.in_loop() else self.in_direct_read()))
 
     def submit_read(self, words: Words, level: ReadLevel | None, may_wait: bool) -> Future:
-        """Run a machine's read at `level`, or at the node's. If it can, it runs in this thread."""
+        """Run a machine's read at `level`, or at the node's. If it can, it runs in this thread.
+
+        `may_wait` says that the read may block until the data change.
+        """
         service = self._service
         direct = None if service is None or self._loop is None else service.direct
         # A read does not overtake calls that the serving thread has yet to see.
@@ -559,7 +583,8 @@ class Engine:
         if direct is not None and not may_wait and self.elsewhere() is None:
             return self.submit_here(words, 0, level)
 
-        # Blocked commands and other processes know only the node's level.
+        # Blocking reads and calls to another process always use the node's read level. If that is
+        # weaker than the one asked for, we have to catch up first.
         if parse_level(self.settings.reads).covers(level):
             return self.submit(words)
         return self._submit_caught_up(words)
@@ -591,6 +616,8 @@ class Engine:
         if service is not None and (self.in_loop() or self.in_direct_read()):
             future.resolver_thread_id = threading.get_ident()
             direct = None if self.in_loop() else service.direct
+            # A signal handler may call us during a direct read. The data cannot advance until that
+            # read ends, so they must be fresh enough already.
             if direct is not None and not direct.allows_inside(level):
                 future.set(TryAgain("this call interrupts a read, and cannot wait for newer data"))
                 return future
@@ -638,6 +665,8 @@ class Engine:
         command: Any = (
             service.shard.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
         )
+        # `whole` is the command itself or, for one such as BLPOP, its attempt without blocking. The
+        # verdict is None if the command may run.
         verdict = service.front.gate.admit(
             HANDLER, None if command is None else command.whole, call.words
         )
@@ -645,6 +674,8 @@ class Engine:
             call.finish(verdict)
         elif not command.whole.write:  # runs inside the calling handler
             value = decode_raw(command.perform(self._host, call.words))
+            # Copy the result, so that the handler cannot change stored data through it. Old
+            # agreement levels did not, and their logs must replay as they ran.
             call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
         elif self._host.store.tracker.in_machine_write():
             self._warn_of_refusal(MACHINES_INNER_WRITE, command.name)
@@ -674,8 +705,10 @@ class Engine:
         if service is None:
             return
 
-        # The queue has gathered the calls already. Sending them in the loop's next turn would cost
-        # a system call, and a wait for the interpreter if the program keeps that busy.
+        # Writes and reads are normally collected, and sent to consensus in the loop's next turn.
+        # These calls are collected already, and another turn would cost a system call and perhaps a
+        # wait for the GIL. So we send them ourselves with `end_turn`, unless `take_turn` returns
+        # False because that is scheduled anyway.
         shard = service.shard
         sends, asks = shard.proposer.take_turn(), shard.read_queue.take_turn()
         try:
@@ -768,6 +801,8 @@ class Engine:
         pending = PendingRead(name)
 
         def begin(service: NodeService) -> None:
+            # Wrap the function as a command of one or more words, so that it can block like any
+            # other.
             command = BoundCommand(
                 name,
                 lambda node, words: function(),
@@ -778,7 +813,7 @@ class Engine:
             command.read = True
             waiting = service.waits.begin(command, [name], 0)
             waiting.add_serving_callback(lambda done: pending.set(done.value))
-            pending.parked(waiting.abandon)
+            pending.parked(waiting.abandon)  # called if the caller gives up
             service.shard.flush_replies()
 
         self._in_loop_soon(pending, begin)
@@ -789,12 +824,15 @@ class Engine:
         return self._ask("change", op, nid, addr)
 
     def transfer(self, nid: str = "") -> Future:
-        """Hand leadership to `nid` ("": the best successor). Priorities do not undo this choice."""
+        """Hand leadership to `nid` ("": the best successor).
+
+        The new leader stays even if another node has a higher configured priority.
+        """
         future = Future(("transfer", nid))
         return self._in_loop_soon(future, lambda service: service.link.choose_leader(future, nid))
 
     def step_down(self) -> Future:
-        """Hand leadership to the best successor. Priorities may bring it back."""
+        """Hand leadership to the best successor. It may return if our priority is higher."""
         return self._ask("transfer", "")
 
     def hold_handlers(self, holds: bool) -> None:

@@ -77,6 +77,7 @@ def omit_traceback(refusal: Exception) -> None:
         else:
             sys.__excepthook__(kind, error, frames)
 
+    # Keep the traceback if the program's own code is the cause, and leave its own hook alone.
     cause = refusal.__cause__
     is_from_program = cause is not None and not isinstance(cause, OSError | RaftException)
     if sys.excepthook is sys.__excepthook__ and not is_from_program:

@@ -1,8 +1,9 @@
 """The data that a program brings along to a new cluster, as programs for pyraft do.
 
-These are values that it has put into `node.data` before the start, or the writes that pyraft has
-logged since the snapshot of `-l`. Either way they become the new cluster's first snapshot. A node
-that has a log, or finds a cluster, takes its data from there.
+These are values that it has put into `node.data` before the start. Or they are a snapshot of
+pyraft, given with the flag `-l`, plus the writes that pyraft has logged since. Either way they
+become the new cluster's first snapshot. A node that has a log, or finds a cluster, takes its data
+from there.
 """
 
 from __future__ import annotations
@@ -54,7 +55,8 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
             node.log_warn(f"moved pyraft's files to {kept}; only -l SNAPSHOT loads their data")
 
         # `settings.load` is set if a backup is waiting to found the cluster. That takes precedence
-        # over `node.data`.
+        # over `node.data`. If the keys are sharded over several Raft groups, only group 0 gets the
+        # initial data.
         if settings.load and legacy.is_legacy(loaded):
             _replay(cast(ReplayingNode, node), loaded)
         elif settings.load or not node.data or settings.group_number:
@@ -64,14 +66,14 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
             has_snapshot = names.snapshots(os.listdir(settings.folder), node.nid)
             if has_snapshot or has_log(settings.folder, node.nid):
                 return
-            settings.load = INITIAL_VALUES
+            settings.load = INITIAL_VALUES  # makes consensus found the cluster on our snapshot
         write_first(store, settings.folder, node.nid)
     except CommandError as error:
         raise StartError(f"node.data cannot be stored: {error}") from None
     except (OSError, StorageError) as error:
         raise StartError(str(error)) from None
     finally:
-        store.version = 0
+        store.version = 0  # the index of the last applied entry; the new log has none yet
 
 
 def _replay(node: ReplayingNode, path: str) -> None:
@@ -82,15 +84,18 @@ def _replay(node: ReplayingNode, path: str) -> None:
     for item in legacy_items(path, found):
         node.store.load_item(*item)
 
+    # `seconds` is the write's Unix time, and `offset` selects its handler table.
     for index, seconds, offset, words in legacy.writes_after(path, found.meta):
         node.store.begin(round(seconds * 1000))
         try:
+            # These concern the old cluster's nodes, and not its data.
             if words[0].lower() not in ("add_node", "del_node", "shutdown"):
                 function = node.get_handler_func(words[0], offset)
                 if function is None:
                     raise CommandError("this program has no such command")
                 is_built_in = getattr(SPECS.get(words[0].lower()), "function", None) is function
                 if not is_built_in:
+                    # Check the values that it stores, as for any write handler.
                     function = writing(function, node.store, words[0].lower())
                 function(node, words)
         except Exception as error:  # pyraft logs failing commands too

@@ -6,6 +6,10 @@ replicated state, such as the slots that it owns, and its `Agent` talks to the o
 
 A plain cluster has no agent. But a log entry can turn it into group 0 at any time, or back, and
 slots can move. `GroupReplica` follows those changes, and deals with the clients that they affect.
+
+Group 0 (FIRST) keeps the list of groups and the users. Every other group *joins* the cluster and
+gets them from there. A *move* copies slots to another group. In its phase FROZEN, the source still
+owns them but runs no commands on them.
 """
 
 from __future__ import annotations
@@ -68,7 +72,7 @@ class GroupReplica(Replica):
         self._service, self._gate, self._link = service, shard.reader.gate, shard.link
         self._availability, self._state = shard.availability, shard.state
         self._has_joined = self._is_grouped = False
-        self._owned = self._served = NONE
+        self._owned = self._served = NONE  # sets of slots, as of the last `_changed`
         self.router.on_change = self._changed
 
         if self.settings.group_number is not None:
@@ -84,6 +88,8 @@ class GroupReplica(Replica):
         agent = self.agent = Agent(self)
         self.router.commands = GroupCommands(agent).table()
         self._gate.router = self.router
+        # Published messages must reach the other groups. So must an element that was popped for a
+        # client that has left, if its slot has moved before we can put it back.
         self.host.store.channels.forward = agent.forwarder.publish
         self._service.waits.put_back_elsewhere = agent.forwarder.put_back
 
@@ -111,7 +117,7 @@ class GroupReplica(Replica):
     def _changed(self) -> None:
         """Tell this node's clients what a change of the group's state means for them."""
         state, front = self.router.state, self._service.front
-        if state is None:
+        if state is None:  # this is a plain cluster
             if self.agent is not None:
                 self._end(self.agent)
             return
@@ -125,12 +131,15 @@ class GroupReplica(Replica):
             except ConfigError as error:
                 self._state.fail(str(error), 1)
             for client in list(connections_of(front).values()):
-                if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
+                # Disconnect clients that are waiting or inside MULTI.
+                # Their commands were accepted without a check of their slots.
+                if client.waiting or client.caller.is_queueing:
                     client.drop_replies(RaftException("the cluster is being divided into groups"))
         if self.agent is None:
             return
 
         self.agent.wake()
+        # `cluster` is empty until the group has joined. Group 0 has had the users all along.
         if state.number and state.cluster and not self._has_joined:
             self._has_joined = True
             self._check_early_clients()
@@ -149,6 +158,7 @@ class GroupReplica(Replica):
     def _check_early_clients(self) -> None:
         """Clients that came before the group had the cluster's users must authenticate."""
         for client in connections_of(self._service.front).values():
+            # A `provisional` login was made before this node had caught up.
             if client.caller.provisional is None:  # `Permissions.review` deals with the others
                 client.caller.is_authenticated = False
         self.host.store.databases.users.refresh()  # lets them in again if the cluster is open
@@ -158,6 +168,8 @@ class GroupReplica(Replica):
         router, waits = self.router, self._service.waits
         for waiter in list(waits.waiters):
             slot = router.slot_of_call(waiter.command, waiter.cmd)
+            # The statuses from ARRIVING on mean that another group has the slot. A command without
+            # keys has a negative slot.
             if slot >= 0 and router.table[slot] >= ARRIVING:
                 waits.dismiss(waiter, router.topology.redirect(slot))
         subscriptions.end_sharded(self.host, lambda name: router.table[slot_of(name)] >= ARRIVING)
@@ -212,6 +224,7 @@ class GroupReplica(Replica):
         return self._service.propose(words)
 
     def write(self, words: Words, target: int) -> Future:
+        """Propose a write on behalf of a command that the gate has admitted before."""
         command = self._shard.dispatch_table.find_at(target, words[0])
         if command is None or not command.write:
             raise unknown_command(words)

@@ -105,6 +105,7 @@ class NonBlockingHandler(logging.Handler):
         backlog = self._backlog
         while backlog:
             # A pipe keeps a write of this size together, so other processes cannot split a line.
+            # We end it after the last whole line that fits, and split only a line that is longer.
             size = backlog.rfind(b"\n", 0, select.PIPE_BUF) + 1 or select.PIPE_BUF
             try:
                 del backlog[: _write_now(self._stream.fileno(), bytes(backlog[:size]))]
@@ -148,7 +149,7 @@ def _write_now(fd: int, data: bytes) -> int:
     """
     if sys.platform == "linux":
         try:
-            return os.pwritev(fd, [data], -1, os.RWF_NOWAIT)
+            return os.pwritev(fd, [data], -1, os.RWF_NOWAIT)  # -1: at the current position
         except BlockingIOError:
             raise
         except (AttributeError, NotImplementedError, OSError):  # a terminal, or an older kernel

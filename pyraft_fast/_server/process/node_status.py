@@ -2,6 +2,9 @@
 
 Nothing here waits. Fields about consensus come from its last status, which we request every second.
 `_commands.admin.info` documents the keys.
+
+`state` is the role as pyraft spells it: "l" for leader, "f" for follower, and "c" (candidate) for
+anything else.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from pyraft_fast._server.link.members import MemberInfo
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._version import VERSION
 
+# The fields that we copy from the leader's record of each peer.
 PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes", "up")
 
 
@@ -83,7 +87,8 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "clients_max": service.front.clients_max,
         "evicted_clients": stats.evicted,
         "command_stats": shard.dispatch_table.command_stats,
-        "stage_times": {**shard.machine_writes.times},
+        "stage_times": {**shard.machine_writes.times},  # of the steps of machines' writes
+        # Calls that reached no handler.
         "other_stats": (shard.dispatch_table.unknown, shard.proposer.refused),
         "timers": service.timers.counts,
         "tracking_total_keys": service.host.store.changes.tracking.count_keys(),
@@ -96,6 +101,8 @@ def _writes_refused(service: NodeService) -> str:
     gate, fill = service.front.gate, service.shard.memory.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
+    # While the leader evicts keys, writes only wait. They count as refused once one has waited in
+    # vain. The gate is also full if the leader is, whereas `fill` is about this node.
     if gate.is_full and (gate.is_eviction_late or not gate.is_making_room):
         whose = "its" if fill.is_full else "the leader's"
         return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"
@@ -112,6 +119,7 @@ def _snapshots(service: NodeService) -> dict[str, object]:
         "saving": writer.busy,
         "last_save_seconds": service.saving.seconds,
         "last_save_ok": not writer.last_error,
+        # As in Redis, -1 means that there has been no snapshot yet.
         "last_save_duration_seconds": round(writer.last_seconds) if writer.forks else -1,
         "forks": writer.forks,
         "last_fork_us": writer.last_fork_us,
@@ -158,11 +166,13 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     role, status = _role(service), service.status
     wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
+        # Redis' run id has 40 hex digits, and changes with a restart.
         run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
         cluster=service.link.cluster or shard.applier.members.cluster or status.get("cluster", 0),
         incarnation=shard.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
         handlers_failed=sum(shard.dispatch_table.failures.values()),
+        # Commands that have hung or crashed a node, and whose calls are now tried in a fork first.
         commands_isolated=shard.supervisor.suspects.guilty_commands(),
         leader_busy_with=shard.supervisor.suspects.slow_call_on(role.leader_nid),
         callbacks_failed=shard.events.callbacks.failures,
@@ -180,9 +190,9 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         observers=[member.nid for member in members if member.role == "observer"],
         syncs=wal.pop("syncs", []),
         wal=wal,
-        links_unproven=status.get("links_unproven", []),
+        links_unproven=status.get("links_unproven", []),  # nodes let in unauthenticated
         other_clusters=", ".join(status.get("other_clusters", [])),
-        ids_claimed="; ".join(status.get("ids_claimed", [])),
+        ids_claimed="; ".join(status.get("ids_claimed", [])),  # ids that two nodes use
         consensus_pid=consensus.pid if consensus is not None else 0,
         consensus_restarts=service.link.restarts.total,
         **{f"reads_{level}": count for level, count in shard.read_queue.reads.items()},

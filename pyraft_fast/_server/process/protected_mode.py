@@ -25,6 +25,7 @@ def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
             "--accept-unproven lets nodes connect without authentication; when all nodes have "
             "their secret or certificate, start this one without it"
         )
+    # An address with the prefix OPTIONAL is bound only if the host has it, but counts here too.
     if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
         return warnings
 
@@ -34,6 +35,7 @@ def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
             "can read and change all data. Set one with --requirepass, or keep other hosts out "
             "with --protected"
         )
+    # The port for other nodes listens only on the main address, `bind_host`.
     if not (settings.has_peer_auth or _is_private(settings.bind_host)):
         warnings.append(
             f"other hosts can reach port {settings.port + 1}, so anyone can act as a node of "
@@ -48,6 +50,7 @@ def _is_private(host: str) -> bool:
 
 def _lets_anyone_in(settings: Settings) -> bool:
     """Whether a port serves clients that have neither a password nor a certificate."""
+    # If TLS has a port of its own, the main port still takes clients without a certificate.
     is_certified = settings.tls_port == settings.port and settings.tls_auth_clients == "yes"
     return settings.password is None and not is_certified
 

@@ -3,9 +3,10 @@
 Two things would go wrong if they were copied as they are:
 
 - Counters. If the backup has lock token 7 and the old cluster went on to 9, the new one would issue
-  8 again. So the counters of our ready-made machines jump ahead.
-- Timers. They record the old cluster's *shift*, the wall clock minus the log's clock. The new
-  cluster's shift starts at 0.
+  8 again. So the counters of our ready-made machines (locks, queues and so on) jump ahead.
+- Timers, which are scheduled calls of a machine's writes. They record the old cluster's *shift*,
+  the wall clock minus the log's clock. The new cluster's shift starts at 0, so they would run at
+  the wrong time.
 
 We change an item only if we know its machine's *kind*: which ready-made class it is, and which of
 its tables have timers. So there are two passes, and `Unadjusted` lists what the first has left:
@@ -14,7 +15,9 @@ its tables have timers. So there are two passes, and `Unadjusted` lists what the
     ClassAdjuster   at the first start  asks the program's classes
 
 A backup is a stream of items `(key, type code, value, deadline)`. An item with the code DATABASE
-begins a new store, and its key is that store's *store_name*, such as "orders.items".
+begins a new store, and its key is that store's name. Redis' databases have numbers instead. The
+machine `orders` has a store for each *table* (dict field), such as "orders.items", and the store
+"orders" for its other fields. The *catalog* is the store MACHINES, with an entry for each machine.
 """
 
 from __future__ import annotations
@@ -37,7 +40,11 @@ KindsOf: TypeAlias = Callable[[str, int], Kinds | None]  # by a machine's name a
 
 
 def is_machine_title(store_name: str) -> bool:
-    """Whether a store has a machine's live data, as opposed to the node's own bookkeeping."""
+    """Whether a store has a machine's live data, as opposed to the node's own bookkeeping.
+
+    Names with "@" or ":" are ours, such as "@machines", or a migration's copy "orders.items@spare".
+    The other three stores hold the replies that make clients' retries safe.
+    """
     return (
         "@" not in store_name
         and ":" not in store_name
@@ -51,7 +58,9 @@ class Unadjusted(msgspec.Struct):
     shift_ms: int  # of the old cluster's clock
     machines: dict[str, int] = {}  # with their versions; 0 for one that is not in the catalog
     tables: set[str] = set()  # store names of the tables that may hold timers, if there is a shift
-    seed: bytes = b""  # of the file that they are in, so that no file is adjusted twice
+    # The random seed in the header of the snapshot that needs this work. Adjusting changes it, so
+    # that no file is adjusted twice.
+    seed: bytes = b""
     has_lacked_classes: bool = False  # the node has already started once without their classes
 
     def only(self, machines: list[str], seed: bytes) -> Unadjusted:
@@ -119,15 +128,17 @@ class Adjuster:
                 store_name = str(key)
                 has_timers = self._has_timers(store_name) if "." in store_name else False
             elif has_timers:
-                self.timer_count += is_machine_title(store_name)
+                self.timer_count += is_machine_title(store_name)  # not a migration's copies
                 stored = with_clock_reset(stored, self._shift_ms)
             elif has_timers is None and may_be_timer(store_name, stored):
-                # A guess must not change an item, but it is enough to hold the timers.
+                # The item only looks like a timer. That is not enough to change it, but we count
+                # it, so that the hold is added.
                 self.timer_count += 1
                 if self._shift_ms:
                     self.unadjusted.tables.add(store_name)
             else:
-                has_timers = False  # all items of a table have one type
+                has_timers = False  # a table has one type, so its other items are no timers either
+                # A hold is the key ALL in the store HOLDS. The backup may have one already.
                 self.are_timers_held |= store_name == HOLDS and key == ALL
             yield key, code, stored, deadline
 
@@ -137,7 +148,8 @@ class Adjuster:
             yield ALL, PLAIN, True, None
 
     def _advance_counters(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Hold back the stores of the machines with a counter, and yield them last."""
+        """Collect the stores of the machines with a counter, and yield them last, advanced."""
+        # By machine, table and key. The table "" has the machine's other fields.
         states: defaultdict[str, State] = defaultdict(lambda: defaultdict(dict))
         held: dict[str, Item] | None = None
         for item in items:
@@ -152,7 +164,7 @@ class Adjuster:
         for machine, kind in sorted(self.counters.items()):
             state = advanced(states[machine], COUNTERS[kind], self._floor)
             numbers = f"The {COUNTERS[kind].numbers} of {machine}"
-            if state is None:
+            if state is None:  # the stored data do not have the form that this kind should have
                 state = states[machine]
                 self.notices.append(f"{numbers} may repeat, since its types differ from {kind}'s.")
             else:

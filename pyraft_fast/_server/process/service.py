@@ -66,7 +66,8 @@ class WorkerPort(NamedTuple):
 class NodeService:
     """A running node. Other threads may only read its attributes.
 
-    To `start` it, give it a `ServingLoop`.
+    If it is going to be started, `loop` must be a `ServingLoop`, which tells our callbacks from the
+    program's.
     """
 
     _listener: socket.socket
@@ -101,7 +102,7 @@ class NodeService:
         self.link = shard.link
         self.availability = shard.availability
         self.saving = shard.saving
-        self._sweep_soon = shard.housekeeping.sweep_soon
+        self._sweep_soon = shard.housekeeping.sweep_soon  # schedules the check for timeouts
 
         # A load balancer may take a client's id to another node, where it must mean nobody. So each
         # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
@@ -124,6 +125,8 @@ class NodeService:
             log_time_ms=shard.clocks.now_ms,
             on_round=shard.pipeline.timer_round_began,
         )
+        # Users are replicated, so a node knows them only once it has caught up. Until then, this
+        # limits what clients may do, and checks logins against a copy of the users in a file.
         self.startup_access = StartupAccess(
             host, loop, settings.folder, system.disk, shard, self.readiness
         )
@@ -137,7 +140,7 @@ class NodeService:
         self._permissions = Permissions(
             front, self.startup_access, shard.applier, refuse_stranger=stranger
         )
-        self.grouping = GroupReplica(self)
+        self.grouping = GroupReplica(self)  # for keys that are sharded over several Raft groups
 
         # Handlers reach the clients and the log through these hooks on the store.
         store = host.store
@@ -151,7 +154,7 @@ class NodeService:
 
         self._is_removed = False
         self._outage = Outage(host, settings, send_away=self._send_away)
-        self.status: dict[str, Any] = {}
+        self.status: dict[str, Any] = {}  # the last one from consensus
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
         self.is_cluster_stopping = False  # the whole cluster is stopping
@@ -183,6 +186,7 @@ class NodeService:
         The program's own callbacks and tasks, which a handler may have scheduled, are only logged.
         """
         loop.default_exception_handler(context)
+        # `is_fatal` recognizes the mark that exceptions get when they leave a callback of ours.
         if "exception" in context and is_fatal(context["exception"]):
             self.crash(context["exception"])
 
@@ -208,7 +212,7 @@ class NodeService:
         """The shard has caught up with the log, or has fallen behind."""
         if self.availability.is_current:
             self.startup_access.open()
-            self._permissions.review()
+            self._permissions.review()  # checks the earlier logins against the current users
             self.front.resume()
         else:
             self.startup_access.close()
@@ -282,7 +286,7 @@ class NodeService:
         error = ClusterDown(f"{reason}; the command was not executed, ask another node")
         if count := self.waits.dismiss_clients(error):
             self.host.log_warn(f"disconnecting {count} blocked clients: {reason}")
-        close_all(self.host, reason)
+        close_all(self.host, reason)  # disconnects the subscribers
 
     def _removal_changed(self) -> None:
         """Fail all pending commands if the node was removed, or accept commands if it is back.
@@ -307,7 +311,7 @@ class NodeService:
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
         self.front.gate.close(error)
-        shard.proposer.drop_session(error if is_applied else sent)
+        shard.proposer.drop_session(error if is_applied else sent)  # fails the sent writes
         shard.refuse_unsent(error)
         shard.flush_replies()  # attempts that were in flight get their own errors first
         self.waits.end_all(error)
@@ -321,15 +325,19 @@ class NodeService:
         close_all(self.host, "this node loads a snapshot and skips the messages before it")
 
     def resume(self) -> None:
+        """Go on with the clients whose commands had to wait."""
         self.front.resume()
 
     def evict_clients(self) -> bool:
+        """Disconnect clients that use too much memory. Return whether some is yet to be freed."""
         return self.front.memory.enforce()
 
     def full_changed(self) -> None:
+        """Tell the other nodes our readiness, which depends on whether memory is full."""
         self.readiness.report()
 
     def halt(self) -> None:
+        """Drop all unsent replies, because they may come from wrong data."""
         self.front.halt("the node's data differ from the others'")
 
     def ended(self) -> None:
@@ -342,6 +350,7 @@ class NodeService:
     @property
     def handling(self) -> bool:
         """Whether a handler is running. Commands from this thread then come from that handler."""
+        # These stand for a write, an admin command and a read.
         return self.shard.applier.applying or self.front.reader.alone or self.front.reader.reading
 
     def is_in_programs_callback(self) -> bool:
@@ -361,6 +370,8 @@ class NodeService:
 
     def send_direct(self, call: Call) -> bool:
         """Try to propose a write without the serving thread. Any thread may call this."""
+        # `posted` has work for blocked commands that the loop has yet to do. If we overtook it, a
+        # job that is added just after a wait was cancelled could still go to that waiter.
         if self.waits.posted or not self.front.calls.send_direct(call, self.system.monotonic()):
             return False
 
@@ -377,6 +388,7 @@ class NodeService:
 
     def _share(self, values: dict[str, str]) -> Future | None:
         """Change settings on all nodes. Returns None if they can be changed only here for now."""
+        # Only an admin command (`alone`) may propose a write of its own.
         if not (self.shard.reader.alone and self.availability.is_current):
             return None
         return self.grouping.share([shared_settings.SHARE, values])
@@ -393,6 +405,7 @@ class NodeService:
 
         self.shard.housekeeping.second_passed(self.status.get("peers", []))
         is_serving = self.shard.role.serving and self.availability.is_current
+        # A follower runs timers that are overdue, unless the leader has just said that it is busy.
         self.timers.second_passed(is_serving and not self.shard.takeover.was_leader_busy)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)

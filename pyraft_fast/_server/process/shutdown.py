@@ -1,4 +1,4 @@
-"""Graceful shutdown: every client learns whether its command ran.
+"""Graceful shutdown, in which clients normally learn whether their commands ran.
 
 If a node simply closed its sockets, each write in flight would have an unknown outcome, and the
 cluster might be without a leader until an election. So it stops in three steps:
@@ -48,6 +48,8 @@ def needs_last_snapshot(shard: Shard) -> bool:
 
     The node may be stopping for an upgrade, after which its handlers could do something else.
     """
+    # The data must be complete and correct, and the node not stalled at an entry that it cannot
+    # run.
     return shard.saving.replay_needs_program and shard.state.is_whole() and not shard.stall
 
 
@@ -80,7 +82,7 @@ class ShutdownSequence:
         self._is_over = False
 
     def begin(self, seconds: float) -> None:
-        """Start a shutdown that takes at most `seconds`."""
+        """Start a shutdown that takes about `seconds` at most, apart from the last snapshot."""
         service = self._service
         now = service.loop.time()
         self._until = now + seconds - LEAVE_SECONDS_MAX
@@ -92,7 +94,8 @@ class ShutdownSequence:
         service.waits.end_all(refusal())
         self._front.gate.closed = self._front.gate.closed or refusal()
 
-        # Commands that were held now meet the closed gate, and get their refusal.
+        # Stop other threads from proposing writes directly. Then retry the commands that were
+        # waiting, so that they meet the closed gate and get their refusal.
         self._proposer.reclaim()
         self._front.calls.retry()
         self._front.resume()
@@ -106,8 +109,10 @@ class ShutdownSequence:
         service = self._service
         if self._is_over:  # consensus has ended
             return
+        # Without a leader, unsent commands cannot succeed. Refuse them as soon as no client waits
+        # for a write that was sent before them.
         if not (self._shard.role.serving or self._proposer.is_awaited_sent):
-            self._refuse_rest()  # there is no leader to send it to
+            self._refuse_rest()
 
         can_answer = self._link.process is not None and self._state.is_sound()
         may_wait = can_answer and service.loop.time() < self._until
@@ -122,9 +127,12 @@ class ShutdownSequence:
         now, index = service.loop.time(), self._applier.index
         if index != self._seen[0]:
             self._seen = index, now
+        # If all nodes stop, new entries show that the others are still committing their last
+        # writes.
         if service.is_cluster_stopping and now - self._seen[1] < QUIET_SECONDS:
             return False
 
+        # No request to consensus, and nothing for other Raft groups, may be under way.
         is_idle = self._link.requests.idle and service.grouping.is_idle
         return is_idle and self._front.is_answered()
 
@@ -138,6 +146,8 @@ class ShutdownSequence:
         while is_awaited:
             self._shard.refuse_unsent(refused)
             self._shard.flush_replies()
+            # A refusal lets a client's next pipelined commands in, so look for writes and reads
+            # again.
             is_awaited = (
                 self._proposer.is_awaited
                 or not self._shard.read_queue.idle
@@ -149,15 +159,15 @@ class ShutdownSequence:
     def _leave(self) -> None:
         """Ask consensus to disconnect. It hands over leadership first, unless all nodes stop."""
         service, consensus = self._service, self._link.process
-        self._shard.expiry.lead(False)
-        self._front.is_parting = True
+        self._shard.expiry.lead(False)  # propose no more entries to expire keys
+        self._front.is_parting = True  # a refusal now closes its connection too
         self._silent_at = service.loop.time() + SILENT_SECONDS
         if consensus is None:
             self.over()
             return
 
         left = Future(("leave",))
-        # The loop takes the next step: a future would only log its errors.
+        # Take the next step in a callback of the loop, where an exception stops the node.
         left.add_serving_callback(lambda _: service.loop.call_soon(self._left))
         consensus.request(
             self._link.requests.add(left),
@@ -211,7 +221,7 @@ class ShutdownSequence:
         service.grouping.stop()
         self._shard.drop_consensus()
         self._refuse_rest()
-        self._shard.monitor.stop()
+        self._shard.monitor.stop()  # drops replies that wait for other nodes to confirm our data
 
         before = self._shard.role
         self._shard.roles.current = RoleStatus(NO_ROLE.role, before.term, "", "", False)

@@ -19,7 +19,7 @@ def raise_file_limit() -> None:
     """Raise the soft limit of open files, which is often 1,024, as far as the hard limit allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = FILES_MAX if hard == resource.RLIM_INFINITY else min(hard, FILES_MAX)
-    if 0 <= soft < wanted:
+    if 0 <= soft < wanted:  # RLIM_INFINITY may be -1
         with contextlib.suppress(OSError, ValueError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 

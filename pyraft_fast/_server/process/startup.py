@@ -97,13 +97,14 @@ def _empty_start_warnings(settings: Settings) -> list[str]:
         return []
 
     warnings = []
-    if idle := idle_nids(folder, files):
+    if idle := idle_nids(folder, files):  # stopped nodes that have a log here
         _refuse_swapped(settings, idle)
         shown = ", ".join(idle[:NIDS_SHOWN])
         warnings.append(
             f"node {nid} has no files in {folder} and starts without data; the folder has files of "
             f"{shown}; to use them, give that id with -i"
         )
+    # The ids for which a backup was restored here, and which have not started from it yet.
     restored = {*names.restored_nids(files)} - {*names.nids(files)}
     if restored and nid not in restored:
         warnings.append(
@@ -137,7 +138,9 @@ def _failover_warnings(settings: Settings) -> list[str]:
     We do not extend their wait ourselves. Redis clients resend a write that outlasts their own
     timeout, so the operator has to raise both.
     """
+    # `election_ms[1]` is the longest election timeout.
     failover_seconds = 2 * settings.election_ms[1] / 1000  # the first vote may be split
+    # Commands wait LEADERLESS_SECONDS_MAX for a leader anyway, and `--failover-wait` adds to that.
     needed_seconds = math.ceil(failover_seconds - LEADERLESS_SECONDS_MAX)
     if settings.failover_wait_seconds >= needed_seconds:
         return []
@@ -148,7 +151,11 @@ def _failover_warnings(settings: Settings) -> list[str]:
 
 
 def _address_warnings(settings: Settings) -> list[str]:
-    """Return warnings if other nodes cannot reach the advertised address."""
+    """Return warnings if other nodes cannot reach the advertised address.
+
+    That is `settings.addr` (`-a`), whereas `bind_host` is where we listen. ANYWHERE has wildcards
+    such as 0.0.0.0. A host that begins with a digit is taken for an IP address.
+    """
     host = host_of(settings.addr)
     if host in ANYWHERE or (is_loopback(host) and _lists_other_machines(settings)):
         listening = f", and --bind {host} to listen everywhere" if host in ANYWHERE else ""
@@ -201,13 +208,14 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
     Raises StartError.
     """
     main, port, binds = settings.bind_host, settings.port, settings.binds
+    # With several addresses, `::` must leave IPv4 alone, or it would collide with the others.
     is_alone = len(binds) == 1
     yield listen(main, port, CLIENT_BACKLOG, "for clients", has_both_families=is_alone)
     peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
     yield listen(main, peer_port, PEER_BACKLOG, "for other nodes")
 
-    # Skip a second name of one address, as in `localhost 127.0.0.1`, and optional addresses that
-    # this host does not have.
+    # Skip a second name of one address, as in `localhost 127.0.0.1`. Also skip an optional address,
+    # written as in `-::1`, if this host does not have it.
     hosts = [main, *(address.removeprefix(OPTIONAL) for address in binds)]
     taken: set[str] = set()
     for host in hosts:
@@ -270,5 +278,6 @@ def _bind_error(error: OSError, host: str, port: int, purpose: str, flag: str) -
         hint = f"cannot be bound: {host} is not an address of this host; see --bind"
     else:
         hint = f"cannot be bound: {error.strerror}"
+    # This class lets callers recognize that one of the node's two main ports is taken.
     kind = NodePortInUse if error.errno == errno.EADDRINUSE and flag == "-a" else StartError
     return kind(f"port {port} ({purpose}) on {host} {hint}")

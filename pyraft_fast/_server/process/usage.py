@@ -22,7 +22,7 @@ from pyraft_fast._server.process.service import NodeService
 
 logger = get_logger(__name__)
 
-_FAILED: Final[set[str]] = set()  # the services whose failure is in the log
+_FAILED: Final[set[str]] = set()  # the services whose failure we have warned of
 TICKS: Final = os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 REACHED_MS_MAX: Final = 5000  # since the last contact with a member
@@ -41,14 +41,14 @@ def usage_of(pid: int) -> Usage:
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
             fields = file.read().rpartition(")")[2].split()
-        spent = int(fields[CPU_AT]) + int(fields[CPU_AT + 1])
+        spent = int(fields[CPU_AT]) + int(fields[CPU_AT + 1])  # user and system time
         return Usage(spent / TICKS, int(fields[RSS_AT]) * PAGE_BYTES)
     except (OSError, ValueError, IndexError):
         return Usage(0.0, 0)
 
 
 class ReportingService(Protocol):
-    """The part of `tasks.services.Service` that monitoring uses."""
+    """A server or task that the program runs beside its node. It is no `NodeService`."""
 
     name: str
 
@@ -74,7 +74,9 @@ def _facts_of(service: ReportingService) -> dict[str, float]:
 def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, Any]:
     """Return the fields of INFO plus those for monitoring. Loop thread only."""
     found = node_status.gather(host, settings, service)
-    service.readiness.report()  # the other nodes must know before a probe does
+    # A passed probe may let a rolling restart stop the next node. So tell the other nodes first
+    # whether this one is ready.
+    service.readiness.report()
 
     shard, writer, ports = service.shard, service.saving.writer, service.ports
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
@@ -85,13 +87,14 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
             "serving": usage_of(os.getpid()),
             "consensus": usage_of(found["consensus_pid"]),
         },
+        # (keys, keys that expire) for database 0, and for all others that have data.
         databases={
             str(store.number): (len(store.data), len(store.deadlines))
             for store in host.store.databases.selectable()
             if store.data or not store.number
         },
-        commits=shard.proposer.flow.commits,
-        rounds=shard.read_queue.round_times,
+        commits=shard.proposer.flow.commits,  # times from sending writes to applying them
+        rounds=shard.read_queue.round_times,  # times to confirm that reads are fresh
         written_total=shard.applier.commands_total,
         snapshot_bytes=writer.last_bytes,
         snapshot_took_seconds=writer.last_seconds,
@@ -100,6 +103,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         program_commands=[spec.name for spec in specs],
         commands_with_secrets=_with_secrets(specs, shard.dispatch_table.executor.secrets),
         members_down=[member["nid"] for member in found["members"] if is_down(member)],
+        # The nodes have yet to agree on some handler, or ours lacks an agreed version (`foreign`).
         is_settling=shard.versions.is_settling() or bool(shard.versions.foreign),
         recent=list(shard.events.recent),
         time=time.time(),
@@ -111,7 +115,10 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
 
 
 def _with_secrets(specs: list[CommandSpec], by_type: Container[str]) -> set[str]:
-    """The commands that may be given a secret, by the type or the name of a parameter."""
+    """The commands that may be given a secret, by the type or the name of a parameter.
+
+    Their errors may quote it, so monitoring must not show those.
+    """
     names = {spec.name for spec in specs if spec.name in by_type or SECRET_NAME.search(spec.syntax)}
     # A machine's timers run its writes through an internal command, which gets their errors.
     machines = {name.partition(".")[0] for name in names}

@@ -24,6 +24,20 @@ the release, that process starts a *successor*, which replaces it.
 classes. A function cannot be sent to the owner, so a client that uses them keeps a *mirror*: its
 own copy of the machines' state.
 
+Other terms
+-----------
+- An owner *admits* a client, which may then use its node, unless the client has a newer release.
+- A *handler* is a function of the program that implements a command. Unlike a machine's write, it
+  runs again whenever the log is replayed.
+- A *store* is a named key-value map. A machine has one for each of its *tables* (dict fields), and
+  one for its other fields. A `StoreView`, often called `part`, adds a running command's changes.
+- `store.version` is the index of the last applied log entry.
+- A *read* is a function that runs once the data are up to date. It blocks by returning a `Wait`,
+  which has the `keys` whose change wakes it, a limit in `seconds`, and the result after that limit
+  (`otherwise`).
+- Our `Future` works across threads, and `set` takes a result or an error. `value_of` awaits either
+  without raising. `soon` schedules a call on a loop from any thread.
+
 Invariants
 ----------
 - Only the holder of the lock runs the node, and creates or deletes the sockets.

@@ -5,8 +5,9 @@ the message's name.
 
 From a client:
 
-    hello FILES TIME [REQUEST]      its `CodeStamp`, from which the owner learns of newer code.
-                                    With `dedicated`, also a `Request` for starting a successor
+    hello FILES TIME [REQUEST]      the versions of its modules' files, and when it looked at them
+                                    (`CodeStamp`). From these the owner learns of newer code. With
+                                    `dedicated`, also a `Request` for starting a successor
     waiting                         it was not admitted, and needs the node now
     superseded                      it has an older release than the node; see `succession`
     catch_up ID                     answer once the node has every acknowledged write
@@ -59,7 +60,7 @@ class Channel(asyncio.Protocol):
         self.loop = asyncio.get_running_loop()
         self._input = bytearray()
         self._output: list[bytes] = []  # written at the end of this loop iteration
-        self.has_space = asyncio.Event()  # the other end keeps up with our output
+        self.has_space = asyncio.Event()  # set while the other end keeps up with our output
         self.has_space.set()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -93,7 +93,8 @@ def _watchable_path(file: object) -> str:
     except OSError:  # the working directory is gone
         return ""
     if f"/{RECORDS_PREFIX}" in path:
-        return ""  # Every new worker rewrites its server's record, which is no new release.
+        # Every new worker rewrites this file of `pinned_folder`, which is no new release.
+        return ""
     return "" if path.endswith(".pyc") or f"{path}/".startswith(SYSTEM_FOLDERS) else path
 
 
@@ -121,10 +122,12 @@ class LoadedFiles:
 
         # The same for files that are read outside the import, with None for those written since.
         self._later_versions: dict[str, str | None] = {}
-        self._listings: dict[str, set[str]] = {}  # by folder
-        self._written: set[str] = set()
+        # By folder that the import has listed: the names in it.
+        self._listings: dict[str, set[str]] = {}
+        self._written: set[str] = set()  # the paths that the import has opened for writing
         self._links: dict[str, str] = {}  # the targets of symbolic links
 
+        # The arguments of the event "open" are the path, the mode and the flags.
         def on_event(event: str, arguments: tuple[Any, ...]) -> None:
             if event == "exec":
                 self._on_exec(arguments[0])

@@ -36,6 +36,7 @@ from pyraft_fast.errors import ConfigError, StartError
 POLL_SECONDS: Final = 0.1
 END_SECONDS_MAX: Final = 10.0  # for a process that is not needed, before it is killed
 READ_BYTES: Final = 64 * 1024
+# The new process needs the worker's `sys.path` before it can import pyraft_fast.
 SCRIPT: Final = (
     f"import os, sys; sys.path[:] = os.environ.pop({PATH_VARIABLE!r}).split(os.pathsep); "
     "from pyraft_fast._server.relay.dedicated_main import main; main()"
@@ -61,8 +62,8 @@ class Interpreter(NamedTuple):
 class Request(NamedTuple):
     """A worker's description of its program and node, from which a dedicated process starts."""
 
-    program: Program
-    code: CodeStamp  # the worker's
+    program: Program  # which modules to import, and where the node is in them
+    code: CodeStamp  # the versions of the worker's source files
     interpreter: Interpreter
     argv: list[str]
     folder: str
@@ -171,7 +172,8 @@ class Launch:
     def _wait_ended(self) -> None:
         """Wait until the process has ended, and kill it if that takes too long.
 
-        It may hold a copy of our lock, so the lock would not keep both of us from running the node.
+        It may have inherited our lock. If we went on while it lives, both of us would hold the
+        lock, and could run the node at once.
         """
         try:
             self._process.wait(END_SECONDS_MAX)
@@ -196,6 +198,8 @@ def _execute(python: Interpreter, fds: list[int]) -> subprocess.Popen[bytes]:
     # A server that has changed its user may be in a directory that it cannot enter again.
     directory = None if python.directory == _working_directory() else python.directory
     with contextlib.ExitStack() as lent:
+        # Descriptors 0 to 2 would be taken for the child's standard streams, so pass copies of
+        # those.
         shared = [above_stdio(fd, lent) for fd in fds]
         return subprocess.Popen(
             [*python.command, "-c", SCRIPT, *map(str, shared)],

@@ -67,7 +67,8 @@ def main() -> NoReturn:
         sys.argv[:] = request.argv
         family.join_server(request.server_pid)
         process = DedicatedProcess(request, launcher, fds)
-        # gunicorn's master may be our parent, and would stop for the status 3 or 4.
+        # gunicorn's master may be our parent, and stops if a child exits with 3 or 4. So we do not
+        # pass the node's own exit status on.
         status = 0 if process.run() else 1
 
     # Exit normally, but do not let the program's threads keep the process alive.
@@ -98,16 +99,16 @@ class DedicatedProcess:
         self._greeter: Greeter | None = None
         if fds:
             self._lock_fd, listener_fd = fds
-            record_holder(self._lock_fd)
+            record_holder(self._lock_fd)  # writes our pid into the lock file
             listener = socket.socket(fileno=listener_fd)
             self._greeter = Greeter(listener, request.server_pid, request.is_takeover)
-        self._files = LoadedFiles()
+        self._files = LoadedFiles()  # records the files that we read, to detect a new release
         self._node: SharingHost | None = None  # once the program has called its `start`
         self._has_begun = False  # the node's real start has begun
         self._starts: dict[SharingHost, Callable[..., None]] = {}  # those that are postponed
         self._starting = threading.RLock()
         self._succession: Succession | None = None
-        forks.watch(self)
+        forks.watch(self)  # calls `forked` in each forked child
 
     def run(self) -> bool:
         """Return when the node has stopped, and say whether all went well."""
@@ -158,7 +159,7 @@ class DedicatedProcess:
         try:
             with self._files.noting_searches():
                 program.import_modules()
-                program.call_factory()
+                program.call_factory()  # the function that makes the web application, if any
                 if self._node is None:
                     self._request_start(program.load_node())
         except NotImportable:
@@ -179,6 +180,7 @@ class DedicatedProcess:
             raise NotImportable(f"{name} does not give node {request.nid} in {request.folder}")
         if node.shutdown_flag:
             raise NotImportable("the import stops it")
+        # Make sure that the import has set the node up like the worker's.
         if not self._has_begun:
             program.check_node(node, node.engine.settings)
         return node
@@ -186,7 +188,8 @@ class DedicatedProcess:
     def _request_start(self, named: object) -> None:
         """Call `start` for a program that leaves that to its web application's startup.
 
-        If several nodes match the request, prefer `named`, and otherwise the one made last.
+        If several nodes match the request, prefer `named`, the one to which the worker's
+        description of the program points. Otherwise take the one made last.
         """
         nodes = [node for node in importing.imported_nodes if self._is_wanted(node)]
         if self._node is None and nodes:
@@ -196,6 +199,8 @@ class DedicatedProcess:
     def _is_wanted(self, node: SharingHost) -> bool:
         """Whether a node has the id and the folder that the worker has asked for."""
         request, settings = self._request, node.engine.settings
+        # The settings may lead into a new release's folder, while the server keeps the node in its
+        # first one (`pinned_folder`). Either counts.
         folders = os.path.realpath(settings.folder), folder_in_server(settings, request.server_pid)
         return node.nid == request.nid and os.path.realpath(request.folder) in folders
 
@@ -210,6 +215,7 @@ class DedicatedProcess:
         node.engine.remote = partial(self._start_for_use, node)
 
     def _start_for_use(self, node: SharingHost) -> RemoteEngine | None:
+        """Start a node that the import uses. Return where its calls go, or None for here."""
         self._start(node)
         return node.engine.elsewhere()
 

@@ -29,8 +29,9 @@ async def prepare_for_exit(
 ) -> None:
     """Call `hang_up` once the node may be killed. Cancel this if another worker arrives.
 
-    `worker_pids` are the workers that have left the node. The server waits for all of them to exit,
-    however long that takes, and the last one to leave need not be the slowest.
+    `hang_up` closes the last worker's connection, which lets it exit. `worker_pids` are the workers
+    that have left the node. The server ends only when all of them have exited, so we keep the
+    handlers' writes waiting until then. The last one to leave need not be the slowest.
     """
     engine.hold_handlers(True)
     try:

@@ -27,6 +27,8 @@ class Greeter:
         # The launching worker has called `listen` already. We repeat it, because clients see the
         # last process that did so as their peer.
         listener.listen(CLIENT_BACKLOG)
+        # The greeting names our protocol and server. `is_established` says that the node has run in
+        # this server before, so that a worker's startup need not wait until it is ready.
         self._greeting = GREETING.pack(PROTOCOL, server_pid)
         self._greeting += frame("status", {"is_established": is_takeover})
         self._thread = LoopThread("pyraft-greeter")
@@ -61,7 +63,9 @@ class WaitingClient(Channel):
         self.send(frame("admission", True))
 
     def on_catch_up(self, number: int) -> None:
+        """Answer the worker's request `number`, which asks whether the node is ready."""
         self.send(answer_frame(number, TryAgain("its process is importing the program")))
 
     def on_goodbye(self) -> None:
+        """Let a stopping worker go at once, since there is no node yet that must save first."""
         self.transport.close()

@@ -3,8 +3,9 @@
     serving thread           relay loop                       client
     Journal ── changes ────► a Subscriber for each mirror ──► Mirror
 
-A machine's state is in *stores*, key-value maps that each have a name, or `title`. The *catalog* is
-the store with the machines' versions. A copy consists of these messages:
+A store's `title` or `number` is its name. The *catalog* is the store MACHINES, with the machines'
+versions. A *lineage* has all versions of one machine's class, and its catalog `entry`. A
+*migration* converts the data to the next version. A copy consists of these messages:
 
     begin      the position in the log, its time, and the rules that the nodes have agreed on
     items      some items of one store; repeated
@@ -46,6 +47,7 @@ def _pieces(rows: Iterator[list[object]]) -> Iterator[list[list[object]]]:
     while True:
         piece, size = [], 0
         for row in islice(rows, FRAME_ITEMS_MAX):
+            # `Packed` is a compact form in memory. It unpacks to (type code, plain value).
             if type(row[-1]) is Packed:
                 row[-1] = unpacked(row[-1])[1]
             piece.append(row)
@@ -68,6 +70,9 @@ class Journal:
         self._machines = machines
         self.store = store
         self._loop = loop
+        # Each is [log index, store name, values by item, deadlines by item, removed items]. A value
+        # of None deletes its item. An item that was removed and set again moves to the end of its
+        # dict.
         self._updates: list[list[Any]] = []
         self._versions: Any = None  # the catalog and the agreement that the copies were made with
 
@@ -75,6 +80,8 @@ class Journal:
 
     def changed(self, part: StoreView) -> None:
         """Record the changes that a command has made to one store. The feed calls this."""
+        # `ends` has all expiry times in the store, and `part.deadlines` those that this command has
+        # changed. Send the resulting time of each touched item, unless the store has none at all.
         ends = part.ends
         names = {*part.changes, *part.deadlines} if ends or part.deadlines else ()
         deadlines = {name: ends.get(name) for name in names}
@@ -98,6 +105,8 @@ class Journal:
     def flush(self) -> None:
         """Send the changes so far, and the time. Call it between two commands."""
         store = self.store
+        # Updates cannot express a change of the catalog or of the agreed rules, so that takes a new
+        # copy.
         versions = dict(store.databases.enter(MACHINES).data), store.agreement
         if versions != self._versions:
             self._versions = versions
@@ -115,6 +124,8 @@ class Journal:
         # Flush first, so that no change that is in the copy is also sent after it.
         feed = self._machines.feed
         feed.listener = self
+        # `missing` is the position of the newest change that `records` may lack. A position is a
+        # log index (`entry`), and a change's `place` within that entry.
         missing, records = feed.history()
         self.flush()
 

@@ -44,7 +44,7 @@ class LocalLink:
         try:
             return await value_of(pending)
         finally:
-            pending.leave()
+            pending.leave()  # ends the wait if we were cancelled
 
 
 class OwnerLink(Channel):
@@ -61,6 +61,8 @@ class OwnerLink(Channel):
         on_admission: Callable[[bool], None],
     ) -> None:
         super().__init__()
+        # The owner's `leaving` message sets these: its node is about to stop, and we should leave
+        # the lock to a process with newer code.
         self.is_leaving = self.is_outdated = False
         self.closed = Future(("owner",))
         self.on_status = on_status
@@ -85,6 +87,7 @@ class OwnerLink(Channel):
         self.closed.set(self._ended)
 
     def on_answer(self, number: int, line: str | None) -> None:
+        """Complete a request. `line` is None, or an error's text from which we rebuild it."""
         self._requests.pop(number).set(line and failure_of(ReplyError(line), OURS))
 
     def on_leaving(self, is_outdated: bool) -> None:

@@ -7,7 +7,8 @@ of recent changes. The ordinary code for reads then works unchanged.
 The owner's `journal` sends a copy, which arrives through `begin`, `add_items`, `add_history` and
 `finish`. Changes follow through `update`. All of it runs in the relay loop.
 
-A store's `title` is its name. A machine's `lineage` holds all of its versions that the program has.
+A store's `title` is its name. A machine's `lineage` holds all versions of its class that the
+program has. Here these are called its `releases`, and `active` is the number of the one in use.
 """
 
 from __future__ import annotations
@@ -37,17 +38,18 @@ class Mirror:
         self._parts: dict[str, StoreView] = {}  # by title
         self._history: list[list[Any]] = []
         self._waits: dict[asyncio.Future[None], Wait] = {}
-        self._failures: dict[str, int] = {}
+        self._failures: dict[str, int] = {}  # `BoundCommand` counts errors here; nothing reads them
 
     def begin(self, agreement: bytes, version: int, now_ms: int) -> None:
         """Drop the old copy, and adopt the owner's rules, position in the log, and time."""
         self.invalidate()
         store = self._store
         for lineage in self._machines.versions.lineages.values():
-            lineage.stop_views()
+            lineage.stop_views()  # its indexes, which describe the old data
             lineage.transaction.end()  # we may have been forked in the middle of a command
 
-        # If the node has run in this process before, these callbacks still lead into that run.
+        # If the node has run in this process before, these callbacks belong to its stopped serving
+        # loop, and must not be called.
         store.agreed = store.background_jobs.wake = None
         store.clear()
         store.agree(read_agreement(agreement))
@@ -68,11 +70,12 @@ class Mirror:
     def finish(self, cluster: int, missing: list[int]) -> None:
         """Attach the machines to the loaded stores, restore the feed, and allow reads.
 
-        `missing` is the position of the newest change that the feed's history may lack.
+        `missing` is the position of the newest change that the feed's history may lack. A position
+        is a log index (`entry`), and a change's `place` within that entry.
         """
         parts = self._parts = {}
         for lineage in self._machines.versions.lineages.values():
-            lineage.examine()
+            lineage.examine()  # checks whether our class fits the loaded data
             release = lineage.releases.get(lineage.active)
             if release is not None:
                 own = release.machine._fields, *release.tables.values()
@@ -102,8 +105,9 @@ class Mirror:
             part.deadlines.update(deadlines)
             part.removed.update(removed)
             part.put(self._store.databases.enter(title))
-            part.forget()
+            part.forget()  # clears the view for the next command's changes
             if self._waits:
+                # A read waits for the whole store (`part.key`), or for single items.
                 touched.update([part.key], ((title, name) for name in changes))
         self._store.version = version
 
@@ -120,6 +124,8 @@ class Mirror:
 
     def run(self, name: str, function: Callable[[], object]) -> object:
         """Run a function as a read. The result may be an error, or a `Wait`."""
+        # Wrap it as a command of one or more words, so that errors are treated as on a node.
+        # `handed_out` copies the result, so that the caller cannot change the mirror through it.
         command = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
         return handed_out(command.perform(None, [name]))
 

@@ -26,7 +26,8 @@ class OwnRelease:
         self.is_superseded = False  # a new process would import another release
         self._is_older = False  # we were superseded before we met the current owner
         self._is_admitted: bool | None = None  # None until that owner has answered our hello
-        # Only uvicorn goes back to its old workers. gunicorn's are merely finishing their requests.
+        # True if this may be a worker of uvicorn. Only that server gives up a reload and goes back
+        # to its old workers. gunicorn's old workers are merely finishing their requests.
         self._may_abort_reload = family.must_start_quickly()
 
     def meet_owner(self) -> None:

@@ -6,6 +6,9 @@ about to stop. `Owner` tells them, through a `ClientChannel` for each.
 This is also where a reload is noticed, since each client says which code it has. An owner that is a
 worker hands the node over as soon as a client has newer code. A dedicated process asks its
 `Succession`, and until it is replaced, tells newer workers that the node is not ready.
+
+The `Succession` describes each worker as a `Worker`. Its `change` names what is new in that
+worker's release, and is empty if nothing is. `is_due` is set while a replacement is under way.
 """
 
 from __future__ import annotations
@@ -73,6 +76,7 @@ class Owner:
         self._newer_code: CodeStamp | None = None  # that of the client that caused a handover
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
+        # Prepares the node for being killed, after the last worker has left.
         self._farewell: asyncio.Task[None] | None = None
         self._exiting_pids: set[int] = set()  # of the workers that have said goodbye
         self.note_reload()
@@ -82,8 +86,8 @@ class Owner:
         if self._succession is not None:
             worker = self._succession.meet(code, request)
 
-            # A child that this process has forked is a client too, but no worker. It has no
-            # request.
+            # A child that this process has forked is a client too, but no worker. We know it by its
+            # lack of a `Request`, the description from which a successor would be started.
             if request is not None or worker.change:
                 client.worker = worker
                 self._end_farewell()
@@ -99,6 +103,8 @@ class Owner:
     def is_outdated(self, started_at: float) -> bool:
         """Whether a client that started at that time must leave the lock to newer code."""
         if self._succession is not None:
+            # If a successor is waiting, all clients must leave the lock to it. Otherwise only those
+            # must that started before the first newer worker.
             newer = [one.started_at for one in self.clients if one.worker and one.worker.change]
             return self._succession.has_successor or started_at < min(newer, default=0.0)
         return self._newer_code is not None and started_at < self._newer_code.taken_at
@@ -140,6 +146,9 @@ class Owner:
             self._succession.check_worker_variables()
             self.note_reload()
 
+        # `level` is the version of the rules that the cluster follows. With `is_established`, a new
+        # worker's startup need not wait for the node. `is_superseded` says that we have met a newer
+        # release, and `is_saving` asks a worker that has said goodbye to keep waiting.
         status = {
             **self.engine.cluster_info(),
             "role": self.engine.role,
@@ -263,11 +272,13 @@ class ClientChannel(Channel):
         owner.report()
 
     def on_waiting(self) -> None:
+        """Note that a newer worker needs the node now, which starts the replacement."""
         if self.worker is not None and self.worker.change:
             self.worker.release_age = ReleaseAge.WAITING
             self._owner.note_reload()
 
     def on_superseded(self) -> None:
+        """Note that a worker has an older release than ours, which only it can know."""
         if self.worker is not None and not self.worker.change:
             self.worker.release_age = ReleaseAge.OLDER
             self._owner.note_reload()
@@ -284,6 +295,7 @@ class ClientChannel(Channel):
             self._owner.engine.catch_up_here().add_done_callback(answer)
 
     def on_sync(self, number: int) -> None:
+        """Bring the client's mirror up to date. The first request subscribes it to changes."""
         self._subscriber = self._subscriber or Subscriber(self._owner.journal, self)
         self._subscriber.sync(number)
 

@@ -40,8 +40,10 @@ def pin_folder(node: Host, settings: Settings, server_pid: int) -> None:
 
     If the settings lead somewhere else, this logs an error that names both folders.
     """
+    # A server's first process has no later workers to tell. And records go by the node's address,
+    # which identifies no node if its port is 0 (any free port).
     if server_pid == os.getpid() or not settings.port:
-        return  # There are no later workers, or they could not tell which node is theirs.
+        return
 
     # Links are resolved because a deployment may move them while the node runs.
     configured = os.path.realpath(settings.folder)
@@ -68,7 +70,8 @@ def folder_in_server(settings: Settings, server_pid: int) -> str:
     """The real path of the folder in which the server has this node's data, or should put them."""
     with contextlib.suppress(OSError, ValueError):  # There is no record, or the folder is gone.
         writer_pid, folder = json.loads(_record_path(settings, server_pid).read_bytes())
-        # A process that starts its node again in another folder does that on purpose.
+        # A process that starts its node again in another folder does that on purpose, so it ignores
+        # its own record. A folder in which no node has files (`nids`) is ignored too.
         if writer_pid != os.getpid() and nids(os.listdir(folder)):
             return os.path.realpath(str(folder))
     return os.path.realpath(settings.folder)
@@ -79,6 +82,7 @@ def _record_path(settings: Settings, server_pid: int) -> Path:
     # Tests that each run a server with multiprocessing look like the workers of one server, but
     # must not inherit each other's data.
     test = os.environ.get("PYTEST_CURRENT_TEST", "")
+    # The server's start time tells it from an earlier one with the same pid.
     identity = ascii([start_of(server_pid), settings.addr, test])
     digest = hashlib.sha256(identity.encode()).hexdigest()
     return _records_folder(tempfile.gettempdir(), os.geteuid()) / f"{server_pid}-{digest}"

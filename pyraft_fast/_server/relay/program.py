@@ -42,7 +42,10 @@ class Program(NamedTuple):
     traits: dict[str, str]  # the node's settings, handlers and so on, for `check_node`
 
     def check_modules(self) -> None:
-        """Raise NotImportable if the script starts the node. Importing it could repeat its work."""
+        """Raise NotImportable if the main script starts the node, and the user names no source.
+
+        Importing that script could repeat its work, such as starting the web server.
+        """
         if not self.is_named and any(name in MAIN_MODULES for name in self.modules):
             raise NotImportable("the main script starts it")
 
@@ -52,12 +55,12 @@ class Program(NamedTuple):
             if name in MAIN_MODULES or name in sys.modules:
                 continue
             if self.is_named and importlib.util.find_spec(name) is None:
-                continue  # such as gunicorn's configuration file
+                continue  # It was run by its path, like gunicorn's configuration file.
             importlib.import_module(name)
 
     def call_factory(self) -> None:
         """Make the application as the server does, since that may load the program's settings."""
-        if self.factory.endswith(")"):
+        if self.factory.endswith(")"):  # `factory_in` has removed empty parentheses
             raise NotImportable(f"the server passes arguments to its factory, {self.factory}")
         if self.factory:
             pkgutil.resolve_name(self.factory)()
@@ -133,8 +136,9 @@ def traits_of(node: Host, settings: Settings) -> dict[str, str]:
     }
     traits["its leader tasks"] = str(len(settings.leader_tasks))
     traits["its services"] = str(len(settings.services))
-    for worker in node.worker_map.values():
+    for worker in node.worker_map.values():  # tables of handlers, not the server's workers
         traits.update((f"the handler {name}", "") for name in worker.names())
+    # Data that are there before any log entry have been put into `node.data` by the program.
     if node.store.data and not node.store.version:
         traits["its initial data"] = ""
     return traits

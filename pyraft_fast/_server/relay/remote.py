@@ -37,14 +37,17 @@ from pyraft_fast.machines._machines import Machines
 
 SYNC_SECONDS: Final = 60.0  # the interval at which a mirror in use is synced
 DRAIN_SECONDS_MAX: Final = 0.5  # for each of the two waits in `close`
-SUCCESSOR_SECONDS_MAX: Final = 60.0
+SUCCESSOR_SECONDS_MAX: Final = 60.0  # for a new dedicated process to admit this worker
 POLL_SECONDS: Final = 0.01
 
 
 class RemoteNode:
     """Implements `engine.RemoteEngine`. `connect` opens a connection for calls.
 
-    Those methods are for any thread, and the rest for the relay's loop.
+    `sender` sends the program's commands over `connections`. They pass only while
+    `connections.why_not_ready` is None. Otherwise that is the reason which callers are given.
+
+    The methods under "From any thread" are thread-safe. The rest are for the relay loop.
     """
 
     def __init__(
@@ -69,6 +72,7 @@ class RemoteNode:
         self._link_task: asyncio.Task[None] | None = None
         self._uses_mirror = False  # the program has used the mirror
         self._is_closed = False
+        # By the future that each completes. The task is None until the relay loop has started it.
         self._tasks: dict[Future, asyncio.Task[None] | None] = {}
 
     # From any thread
@@ -97,7 +101,7 @@ class RemoteNode:
         def leave() -> None:
             soon(self._loop, pending.set, None)
 
-        pending.parked(leave)
+        pending.parked(leave)  # `leave` is called if the caller gives up
         return pending
 
     def cluster(self) -> int:
@@ -124,7 +128,7 @@ class RemoteNode:
             answer.set(too_many_calls())
             return
         self._tasks[answer] = None
-        answer.resolver_thread_id = self._ident
+        answer.resolver_thread_id = self._ident  # that thread must never block on `answer`
         if self._is_closed or not soon(self._loop, self._launch, answer, work):
             self._tasks.pop(answer, None)
             answer.set(TryAgain(NOT_RUNNING))
@@ -212,6 +216,7 @@ class RemoteNode:
         if status.get("is_established"):
             self.is_established = True
         if "level" in status:
+            # The level is the version of the rules that the cluster follows.
             self._store.level = status["level"]  # decides how calls to machines are named
         self.has_status.set()
 
@@ -224,6 +229,7 @@ class RemoteNode:
     async def _activate(self, link: Link, on_ready: Callable[[], None] | None) -> None:
         """Wait until a link's node is ready, start to use it, and then keep the mirror in sync."""
         while isinstance(error := await value_of(link.catch_up()), BaseException):
+            # Keep the cause, and drop the advice that follows the semicolon.
             self.connections.why_not_ready = str(error).partition(";")[0]
             await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)
 
@@ -237,15 +243,18 @@ class RemoteNode:
             return
         self.connections.why_not_ready = None
 
-        # A new owner sends nothing to the mirror until we ask. Readers of `node.changes` only wait
-        # for changes, so we ask for them.
+        # A new owner sends nothing to the mirror until it gets a `sync`. Readers of `node.changes`
+        # that are already waiting send none, so we do it on their behalf.
         while isinstance(link, OwnerLink):
             if self._uses_mirror:
                 link.sync()
             await asyncio.sleep(SYNC_SECONDS)
 
     async def close(self) -> None:
-        """Let commands in flight finish, end the sessions, and fail the blocked commands."""
+        """Let commands in flight finish, end the sessions, and fail the blocked commands.
+
+        A session is the cluster's record of a caller's last write, which makes retries safe.
+        """
         self._is_closed = True
         for answer in list(self._tasks):
             answer.set(TryAgain(NOT_RUNNING))
@@ -262,5 +271,7 @@ class RemoteNode:
     async def _drain(self) -> None:
         """Wait until the only open calls are blocking commands."""
         while not all(call.operation.kind.waits for call in list(self._sender.calls)):
-            self.connections.read_all()  # their own loops may be waiting for this shutdown
+            # Read the replies here. The callers' event loops normally do that, but they
+            # may be blocked in this shutdown.
+            self.connections.read_all()
             await asyncio.sleep(POLL_SECONDS)

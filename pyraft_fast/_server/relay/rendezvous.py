@@ -38,6 +38,7 @@ class Orphaned(StartError):
 def listen(folder: str, name: str) -> socket.socket:
     """Create one of the two sockets. The caller must hold the folder's lock. Raises OSError."""
     remove(folder, name)
+    # A socket's path may have only about 100 bytes, so `short_path` provides an alias.
     with contextlib.ExitStack() as undo, short_path(folder, name) as path:
         listener = undo.enter_context(socket.socket(socket.AF_UNIX))
         with contextlib.suppress(OSError):  # only Linux takes the file's mode from the socket
@@ -79,7 +80,7 @@ def dismiss(connection: socket.socket) -> None:
     """Make the owner stop its node for good, and give it a moment to do that."""
     with connection, contextlib.suppress(OSError):
         connection.sendall(frame("resign"))
-        while connection.recv(4096):
+        while connection.recv(4096):  # until it hangs up, or the socket times out
             continue
 
 

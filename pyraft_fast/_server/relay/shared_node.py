@@ -109,7 +109,8 @@ class SharedNode:
     """One run of a shared node, from `enter` to `close`.
 
     `serve` starts the node itself. `stop_serving` stops it, and calls its argument as soon as the
-    node's own tasks and services have ended. `assignment` is given in a dedicated process.
+    node's own tasks and services have ended, since these may still need to call it. `has_started`
+    is set when the node's start is over. `assignment` is given in a dedicated process.
     """
 
     def __init__(
@@ -129,13 +130,13 @@ class SharedNode:
         self._request: Request | None = None  # for a dedicated process
         self._is_dedicated = node.engine.settings.dedicated
         self._code = stamp_code()
-        self._release = OwnRelease()
+        self._release = OwnRelease()  # remembers whether an owner has met a newer release than ours
         self._server_pid = family.server_pid()
         if assignment is None:
             pin_folder(node, node.engine.settings, self._server_pid)
         self._folder = node.engine.settings.folder
         self._inherited: list[object] = []  # the state from before a fork
-        self._is_child = False
+        self._is_child = False  # we were forked from a process that had started the node
         self._has_started = has_started
         self.has_ended_for_all = False  # the owner has told us that no process may take over
         self._reset()
@@ -145,7 +146,7 @@ class SharedNode:
         self._thread: LoopThread | None = None
         self._standby: threading.Thread | None = None
         self._is_ending = threading.Event()
-        self._locks: dict[str, threading.Lock] = {}
+        self._locks: dict[str, threading.Lock] = {}  # for `_role_lock`; `setdefault` is atomic
         self._lock_fd = -1
         self._listener: socket.socket | None = None
         self._owner: Owner | None = None
@@ -169,7 +170,8 @@ class SharedNode:
     def _role_lock(self) -> threading.Lock:
         """The lock that is held during a takeover or a handover, or while a forked child connects.
 
-        It is made on first use, because gunicorn's workers switch to gevent only after the fork.
+        It is made on first use, because gunicorn's workers switch to gevent only after the fork. A
+        lock from before that switch would block all their greenlets.
         """
         return self._locks.setdefault("role", threading.Lock())
 
@@ -212,6 +214,7 @@ class SharedNode:
             return True
 
         remote = self._become_client(connection)
+        # uvicorn gives up a reload if a worker takes 5 s to start, so its workers cannot wait.
         if self._is_dedicated and not family.must_start_quickly():
             self._wait_for_reload(remote)
         return False
@@ -269,6 +272,7 @@ class SharedNode:
 
         Raises StartError if neither is possible now, and TimeoutError if the owner is busy.
         """
+        # A process that must not take the lock acts as if that had failed, and tries to connect.
         try:
             if self._is_child:
                 raise StartError("no process has it")
@@ -368,6 +372,7 @@ class SharedNode:
         """In an owner's standby thread: wait for newer code, stop the node, and become a client."""
 
         def hold_calls() -> None:
+            """Make this process's new calls wait for the next owner."""
             if self._local is not None:
                 self._local.is_leaving = True
             self._run_in_loop(self._use_remote().use, None)
@@ -385,7 +390,10 @@ class SharedNode:
             self._become_client(None)
 
     def _release_ownership(self, ended: tuple[int, str] | None) -> None:
-        """Disconnect the clients and release the lock, after the node has stopped."""
+        """Disconnect the clients and release the lock, after the node has stopped.
+
+        `ended` is the exit status and reason if the node stays down, or None to allow a takeover.
+        """
         if self._listener is not None:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
         if self._engine.worker_port is not None:
@@ -425,8 +433,8 @@ class SharedNode:
         """
         request.program.check_modules()
 
-        # If the files have changed since our import, the new process's node may rightly differ from
-        # ours, so give it nothing to compare.
+        # The new process checks its node against our `traits`: settings, handlers and so on. If the
+        # files have changed since our import, they may rightly differ, so send none.
         if self._is_newer(stamp_code()):
             request = request._replace(program=request.program._replace(traits={}))
 
@@ -442,7 +450,7 @@ class SharedNode:
                 connection = self._connect_to(launch)
             except BaseException:
                 launch.stop()
-                record_holder(self._lock_fd)
+                record_holder(self._lock_fd)  # puts our pid back into the lock file
                 raise
 
         # The new process has its own copy of the lock. Ours would keep the folder locked after that
@@ -483,6 +491,9 @@ class SharedNode:
         return remote
 
     def _become_client(self, connection: socket.socket | None) -> RemoteNode:
+        """Send calls to the owner from now on. Without a `connection`, look for one first."""
+        # The feed is the buffer behind `node.changes`. If our node has stopped, it has marked the
+        # feed as ended. From now on the mirror fills it, and it has no clients to inform.
         self._node.machines.feed.listener = None
         self._node.machines.feed.has_ended = False
         remote = self._use_remote()
@@ -501,6 +512,7 @@ class SharedNode:
             try:
                 connection = self._lock_or_connect()
             except (StartError, TimeoutError) as error:
+                # Callers are told the cause, without the advice that follows the semicolon.
                 remote.connections.why_not_ready = str(error).partition(";")[0]
                 self._is_ending.wait(LOCK_POLL_SECONDS)
                 continue
@@ -608,6 +620,7 @@ class SharedNode:
 
     def _give_up_goodbye(self, link: OwnerLink) -> None:
         """Stop waiting for the owner to hang up, unless it has said anew that it is saving."""
+        # `pop` makes each report count once, so an owner that hangs cannot keep us forever.
         if self._remote is not None and self._remote.status.pop("is_saving", False):
             link.loop.call_later(GOODBYE_SECONDS_MAX, self._give_up_goodbye, link)
         elif link.transport is not None:

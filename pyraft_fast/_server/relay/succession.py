@@ -18,6 +18,9 @@ left, one of them runs the node itself, since no new process could import their 
 
 Some environment variables, such as a worker's number, differ within one release. We call them
 *worker variables*, and ignore them for as long as the workers disagree on them.
+
+A worker's `Request` has its directory and environment, and all else that is needed to start a
+successor. `code.taken_at` is when the worker looked at its files, and serves as its start time.
 """
 
 from __future__ import annotations
@@ -75,7 +78,10 @@ class Succession:
         self._own = own
         self._files = files
         self._worker_variables = set(own.worker_variables)
-        self._workers = {own.worker_pid: own}  # by pid; grows only with worker variables
+        # The requests of our release's workers, by pid; others are added only while there are
+        # worker variables.
+        self._workers = {own.worker_pid: own}
+        # When the workers last differed in all worker variables.
         self._disagreed_at = time.monotonic()
         self._next: Request | None = None  # for the successor; None leaves the node to a worker
         self._has_met_launcher = False  # the worker that `own` came from has connected
@@ -181,7 +187,7 @@ class Succession:
             return ""
 
         later_seconds = worker.code.taken_at - own.code.taken_at
-        if later_seconds <= 0:
+        if later_seconds <= 0:  # a worker that started before ours cannot have a newer release
             return ""
         if later_seconds < SIBLING_SECONDS_MAX and is_running(own.worker_pid):
             # Otherwise a variable with a worker's number would restart the node for every worker.
@@ -204,6 +210,7 @@ class Succession:
         with contextlib.ExitStack() as after_stop:
             try:
                 if request is not None:
+                    # This raises if the main script starts the node.
                     request.program.check_modules()
                     launch = after_stop.enter_context(contextlib.closing(Launch(request)))
                     self.has_successor = (

@@ -16,6 +16,20 @@ The handler or script that differed first is the *culprit*. A declaration may *s
 its calls fail instead of causing one repair after another. Suspensions and the count of repairs are
 replicated state (`_commands.state.repairs`).
 
+Other terms:
+
+- *Digests* are hashes of the changes that entries make. The `monitor` exchanges them and holds the
+  clients, its `comparer` knows who differs, and its `search` looks for the culprit.
+- A node is *outvoted* when the voters that may still agree with it are no majority.
+- A *note* is a message that bypasses the log and may be lost. `send_note("", ...)` goes to all.
+- A stall has a `CannotApply` error. With `is_begun`, its entry has already changed the data, and
+  with `is_applied` the entry has run to its end.
+- `versions.mine.offers` are the write commands of this node's program.
+- `store.level` is the *agreement level*, the version of the built-in behaviour that all nodes
+  follow. The constants in `rules` are the levels at which features begin.
+- A node `is_current` once it has caught up with the log.
+- `pyraft-fast dev` is the development mode, which restarts the nodes after each edit.
+
 Both modules run in the serving loop's thread, and keep these rules:
 
 - A node answers no client from data that a declaration has overruled.

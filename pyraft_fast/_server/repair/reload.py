@@ -87,7 +87,7 @@ class Reload:
         self._versions, self._resume_log = shard.versions, shard.resume_log
         self._peers = shard.monitor.peers
         self._error: CannotApply | None = None  # the stall that the following fields refer to
-        self._since = self._ask_at = 0.0
+        self._since = self._ask_at = 0.0  # when the stall began, and when to ask next
         self._asks = 0
         self._keeps_own_data = False  # this node keeps its own data, and needs no source
         self._voters: list[str] = []  # as consensus knows them; the applied log may be older
@@ -117,6 +117,7 @@ class Reload:
             self._fetch(error.index, sources, now)
 
     def _rank(self, error: CannotApply) -> int:
+        """Say whether this node could go on with its own data. A higher rank is chosen first."""
         if not self._can_go_on(error):
             return CANNOT_GO_ON
         has_consent = self._settings.accept_changes or self._stall.may_take_new_code(error)
@@ -168,6 +169,7 @@ class Reload:
         Nodes that have the same notes make the same choice, so it takes no further message.
         """
         stuck = {nid: note for nid, note in stuck.items() if nid in self._voters}
+        # Notes compare by rank, and then by the entry at which their nodes have stalled.
         best, best_nid = max(((note, nid) for nid, note in stuck.items()), default=(Stuck(), ""))
         is_majority = len(stuck) > len(self._voters) // 2
         is_chosen = is_majority and best_nid == self._host.nid
@@ -214,7 +216,8 @@ class Reload:
     def allow_snapshot(self) -> None:
         """Change the values that no snapshot can hold, because a repair needs one from this node.
 
-        They are replaced with their text or, at older agreement levels, removed.
+        A handler may have left an object that we cannot encode inside a large container. Such
+        objects are replaced with their text or, at older agreement levels, removed.
         """
         databases = self._host.store.databases
         for store in databases.selectable():
@@ -245,6 +248,8 @@ class Reload:
         self._host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
         self.allow_snapshot()
         self._error, self._keeps_own_data, self._ask_at = error, True, 0.0
+        # Let our newest handlers stand in for the agreed versions, and work out anew which commands
+        # we cannot run. The stall's next poll then resumes the log.
         self._versions.is_lenient = True
         self._versions.find_foreign()
 

@@ -1,7 +1,8 @@
 """Ends a difference between nodes by declaring in the log whose data count.
 
     a minority differs   A node of the majority declares its data. A handler or script that does
-                         this twice is suspended. For other causes, the second time stops the node.
+                         this twice within an hour is suspended. For other causes, the second time
+                         stops the outvoted node.
     no majority agrees   The nodes hold their clients and tell each other that they are stuck. When
                          a majority is stuck, the leader declares its data and suspends the culprit.
 
@@ -48,8 +49,9 @@ class Repair:
         agreeing ─► differing ─► due ─► declared ─► agreeing, or stalled until `reload` is done
 
     - *Differing:* `_check` runs ten times a second. `_undecided_at` is set while no majority is on
-      this node's side, and clients are then held.
-    - *Due:* this node could declare since `_due_at`. It repeats that until some entry applies.
+      this node's side. Clients are held after UNDECIDED_SECONDS of that, or when it is outvoted.
+    - *Due:* since `_due_at`, this node's data could be declared. After a short wait it proposes
+      that, and repeats the proposal until some node's declaration is applied.
     - A declaration counts only with the next number and before its deadline, so just one applies.
     - A node answers no client from data that a declaration has overruled.
     """
@@ -99,7 +101,8 @@ class Repair:
         start_times = self._versions.start_times()
 
         def has_gone(nid: str, started_ms: int) -> bool:
-            # A member that has not reported to this leader yet may still be the same process.
+            # The time is 0 for a member that has not reported to this leader yet. It may still be
+            # the same process.
             return nid not in start_times or start_times[nid] not in (0, started_ms)
 
         for name, suspension in self._repairs.suspensions().items():
@@ -174,6 +177,7 @@ class Repair:
             return self._is_deadlocked(now - self._undecided_at)
 
         self._undecided_at = None
+        # `differs` is the first index at which that node is known to differ.
         return self._comparer.agreed() >= max(peer.differs for peer in differing.values())
 
     def _is_deadlocked(self, waited: float) -> bool:
@@ -193,12 +197,13 @@ class Repair:
 
         if waited < TIE_SECONDS and not comparer.outvoted_by():
             return False
+        # Our own note is not among the peers', so the count below adds 1 for this node.
         self._link.send_note("", Stuck().encode())
         return 1 + len(monitor.peers.stuck(comparer.voters)) > len(comparer.voters) // 2
 
     def _declare(self, is_majority: bool) -> None:
         """Propose that this node's data count. `is_majority` says that a majority has them."""
-        if self._host.store.level < LEVEL_MIN:  # such a log is only replayed
+        if self._host.store.level < LEVEL_MIN:  # at such a level, the log takes no new writes
             self._due_at = None
             return
         self._due_at = self._loop.time() + AGAIN_SECONDS
@@ -259,7 +264,7 @@ class Repair:
         return [{nid: start_times.get(nid, 0) for nid in side} for side in (agreeing, differing)]
 
     def _suspects(self) -> list[str]:
-        """The write handlers that had fetched the keys whose full checks differ."""
+        """The write handlers that had read, and so may have changed, the containers that differ."""
         if self._host.store.level < rules.SUSPECTED_HANDLERS:
             return []
         checks = [name for name in self._monitor.search.names if name.startswith(FULL_CHECK)]
@@ -267,15 +272,16 @@ class Repair:
         return sorted(filter(self._is_offered, names))
 
     def _is_offered(self, name: str) -> bool:
-        """Whether the program has a write of this name, in whichever worker."""
+        """Whether the program has a write of this name, in any of its handler tables."""
         return has_command(self._versions.mine.offers, name)
 
     def _culprit(self) -> str:
         """Return the handler or script that differed first, or "" if there is none to suspend.
 
-        Built-in commands are never suspended. Neither are the writes of machines, which run on one
-        node. The result is FULL_CHECK if the difference showed only in the later check of a large
-        container (`digests.check_scheduler`), which several handlers may have changed.
+        Built-in commands are never suspended. Neither are the writes of machines (the program's
+        replicated classes), since one node runs them and the others only store the results. The
+        result is FULL_CHECK if the difference showed only in the later check of a large container
+        (`digests.check_scheduler`), which several handlers may have changed.
         """
         found, versions = self._monitor.search.names, self._versions
         first = found[0] if found else ""
@@ -284,8 +290,8 @@ class Repair:
         if self._is_offered(first):
             return "" if versions.machines.machine_of(first) else first
 
-        # A sampled entry lists a script twice: as "eval", and after all other commands by its
-        # SHA-1. So the name that we need may not be the first.
+        # An entry that is digested in full lists a script twice: as "eval", and after all other
+        # commands by its SHA-1. So the name that we need may not be the first.
         return next((name for name in found if name.startswith(SCRIPTS)), "")
 
     # Applying
@@ -312,13 +318,16 @@ class Repair:
         if is_wrong and not self._versions.has_others:  # the declaring node was removed meanwhile
             self._host.log_error(KEPT)
             is_wrong = False
-        # Data that no majority had are served only when enough nodes have loaded them.
+        # Data that no majority had are served only when enough nodes have loaded them. With digests
+        # off, `every` is 0 and nothing could confirm our data, so we do not hold.
         if monitor.running_digest.every and (is_wrong or not declaration.is_majority):
             monitor.hold(is_wrong)
 
         # Our data count, so write a snapshot. The overruled nodes need one, and without it our own
         # next start would run the culprit again, perhaps with another result.
         if not is_wrong:
+            # `allow_snapshot` changes values that cannot be stored. That is safe only if the other
+            # nodes are going to load our data.
             if not declaration.is_majority:
                 self.reload.allow_snapshot()
             self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)

@@ -94,9 +94,9 @@ class Backups:
         if why_stuck and backup.size == UNFINISHED:
             backup.error = StorageError(f"{why_stuck}; take the backup from another node")
         if backup.error is not None:
-            answer.set(own(backup.error))
+            answer.set(own(backup.error))  # a copy, since other waiters may have the same error
             self._forget(name)
-        elif offset >= backup.size:
+        elif offset >= backup.size:  # always true for UNFINISHED
             answer.set([backup.size, b""])
             if backup.size != UNFINISHED:
                 self._forget(name)

@@ -35,7 +35,7 @@ class SnapshotLoader:
         self._next_step: asyncio.Handle | None = None
 
     def load(self, path: str, consensus: Consensus | None) -> None:
-        """Load a snapshot. `consensus` is the process that offered it.
+        """Load a snapshot. `consensus` is the process that offered it, and is passed to `on_end`.
 
         A restarted consensus process may offer one during a load. That load is then given up, or
         the data would be a mix of both.

@@ -6,7 +6,8 @@ most of its limits grow with the size of the data.
 
 All nodes apply the same log, so they reach a limit together. If they also forked together, a lack
 of memory would hit a majority. Therefore a node of a cluster starts during the last quarter before
-the limit, as soon as the log's clock says that it is its turn:
+the limit, as soon as it is its turn. A turn here is a slot of 20 s, by the time in the log's
+entries, which is the same on all nodes. For nodes a, b and c:
 
     seconds   0    5         20   25        40   45        60
     starts    [ a  ]         [ b  ]         [ c  ]         [ a ...
@@ -27,8 +28,9 @@ from typing import Final, NamedTuple
 from pyraft_fast import common
 from pyraft_fast._base.limits import MIB, SNAPSHOT_ENTRIES_MAX
 
-LOG_BYTES_MIN: Final = 256 * MIB  # log growth between snapshots; at least the last one's size
-LOG_BYTES_MAX: Final = 1024 * MIB
+# CONF_LOG_MAX commands lead to a snapshot only if they have added at least this much log.
+LOG_BYTES_MIN: Final = 256 * MIB
+LOG_BYTES_MAX: Final = 1024 * MIB  # this much log gets a snapshot, however large the data are
 LOG_COMMANDS_MAX: Final = 3_000_000  # a restart replays a few million cheap commands per second
 ITEM_BYTES: Final = 100  # size of a small key in a snapshot; loading it costs about one command
 REPLAY_SECONDS_MIN: Final = 5.0  # a shorter replay is not worth a snapshot
@@ -73,8 +75,9 @@ def bytes_left(growth: LogGrowth, snapshot_bytes: int, log_max: int | None, shar
     A snapshot is due if the result is 0 or less. Some limits count commands or entries. Each of
     those takes at least a byte, so with 1,000 commands left, it is safe to wait for 1,000 bytes.
 
-    `snapshot_bytes` is the size of the newest snapshot, and `log_max` is `--log-max`. All limits
-    are multiplied by `share`, which comes from `share_of_limit`.
+    `snapshot_bytes` is the size of the newest snapshot. `log_max` is `--log-max`, the number of
+    commands between snapshots. All limits are multiplied by `share`, which comes from
+    `share_of_limit`.
     """
 
     def left(limit: int, used: int) -> int:
@@ -83,7 +86,8 @@ def bytes_left(growth: LogGrowth, snapshot_bytes: int, log_max: int | None, shar
     # This limit always applies, because the log must reach back to the newest snapshot.
     entries_left = left(SNAPSHOT_ENTRIES_MAX, growth.entries)
     commands_left = left(log_max or common.CONF_LOG_MAX, growth.commands)
-    # A number that the user has chosen, by flag or in pyraft's variable, replaces the rules below.
+    # A number that the user has chosen replaces the rules below. Programs written for pyraft, whose
+    # API we offer, choose it by assigning to `common.CONF_LOG_MAX`.
     if log_max or common.CONF_LOG_MAX != common.LOG_MAX_DEFAULT:
         return min(entries_left, commands_left)
 

@@ -52,4 +52,5 @@ class ReplayCost:
         command = self._dispatch_table.known.get(name) or self._dispatch_table.find(name)
         if command is None or command.spec is None:  # the log has commands that clients cannot send
             return True
+        # EXEC is not marked as logged, but the writes of its transaction are replayed.
         return name == "exec" or bool(command.spec.logged)

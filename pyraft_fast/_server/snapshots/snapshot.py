@@ -13,7 +13,7 @@ Until then, no restart, peer or backup can find the snapshot, and nothing is del
 
 A failure is logged with its cause, such as a full disk or a key that cannot be encoded. No data are
 lost: the log is kept, and the snapshot is retried later. A child that hangs (see `_runtime.fork`)
-is killed, and the snapshot starts again at once.
+is killed, and the snapshot normally starts again at once; see `_stalled`.
 """
 
 from __future__ import annotations
@@ -76,13 +76,13 @@ class SnapshotWriter:
         self._verification: Verification | None = None
         self._meta: Meta | None = None
         self._path = ""
-        self._result = b""
+        self._result = b""  # the child's report so far
         self._is_full = False  # the last attempt found the disk full
         self._waiters: list[Waiter] = []
         self._not_before = 0.0  # after a failure, no automatic snapshot starts before this time
         self.failures = 0
         self.last_error = ""
-        self.last_seconds = 0.0
+        self.last_seconds = 0.0  # how long the last attempt took
         self.forks = self.last_fork_us = 0
         self.last_bytes = 0  # size of the newest snapshot
         self._began = 0.0
@@ -287,6 +287,8 @@ def copy_and_answer(disk: Disk, path: str, copy_to: str, future: Future) -> None
 def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: BinaryIO) -> int:
     """The child: write the snapshot, report through the pipe, and return the exit status."""
     detach(pipe.fileno())
+    # The program's signal handlers must not run here. Ctrl-C reaches the whole process group, and
+    # is left to the parent.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
 

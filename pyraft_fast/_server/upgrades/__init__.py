@@ -13,6 +13,18 @@ its commands mean. We call that the *agreement* (`_commands.state.agreement`). I
   *states* it with `@version(2)`, or *fingerprints*, which are checksums of the handler's source,
   identify it. The writes of machines need none: one node runs them, and the log holds the results.
 
+A *write handler* is a function that every node runs for a logged command. A *machine* is a class of
+the program whose fields are replicated, and its commands have names such as `orders.add`. A
+*migration* converts a machine's data to the next version of its class.
+
+A *worker* is a table of handlers. The main one has the *offset* 0, and others have the distance of
+their port from the node's. The agreement lists a command under its *key*: "pay", or "2:pay" for
+worker 2. A logged command's *target* is 0, -1, -2 ... for the main worker in database 0, 1, 2 ...,
+SYSTEM_TARGET (1) for the commands that nodes write themselves, and otherwise a worker's offset.
+
+The *log's clock* is the time that entries carry. `pyraft-fast dev` is the development mode, which
+restarts the nodes after each edit.
+
 How an agreement comes about
 ----------------------------
 1. Each node lists the versions that it can run, which are its *offers* (`programs.py`).

@@ -4,8 +4,9 @@ Every node announces the versions of each write command that it can run, preferr
 command is usable if all nodes share a version. The leader proposes the result as an agreement
 (`_commands.state.agreement`).
 
-A node that stays silent is left out, so it cannot hold up the others. If it returns with a program
-that cannot run the new entries, it fetches a snapshot.
+A node is *active* if it has announced itself lately. A member that we have never heard is *silent*,
+and delays new versions for a few seconds. After that it is left out, like a node that has gone
+down. If it returns with a program that cannot run the new entries, it fetches a snapshot.
 
 For example, with the versions that three nodes offer for one handler:
 
@@ -15,8 +16,14 @@ For example, with the versions that three nodes offer for one handler:
     2        1        1         ("1",): it is refused because of node 1 (a `Lacking`)
 
 A handler without a stated version has up to four fingerprints, each more exact than the one before:
-`code`, `reach` (from level 4 on), `source` (level 9) and `named_source` (level 10). Two versions
-are compared by the newest that both have. A version's `layout` says which arguments are keys.
+
+    code           all levels     the function, and the helpers and literal constants that it uses
+    reach          from level 4   all source that it refers to by name
+    source         from level 9   also source that may affect it, as by filling a dict that it reads
+    named_source   from level 10  also which definition has which source
+
+Two versions are compared by the newest that both have. From level 8 on, a version also has a
+`layout`. It says which arguments are data keys, so that a sharded cluster can route the command.
 """
 
 from __future__ import annotations
@@ -67,8 +74,8 @@ class _Class(Struct, array_like=True):
     """One class of a machine in a note."""
 
     version: int
-    code: int
-    is_usable: bool
+    code: int  # a checksum of its schema and its migration
+    is_usable: bool  # it fits the stored state
 
 
 class _Body(Struct, array_like=True):
@@ -76,9 +83,10 @@ class _Body(Struct, array_like=True):
 
     level: int
     shift_ms: int | None
+    # By command: (version, code, stated) for each version.
     offers: dict[str, Annotated[list[tuple[int, int, bool]], Meta(min_length=1)]]
-    is_full: bool
-    permille: int
+    is_full: bool  # the node refuses writes that may need more memory
+    permille: int  # its memory use in thousandths of its limit, if it may evict keys
     machines: dict[str, tuple[_Class, ...]]
     reaches: tuple[int, ...]
     unheard: tuple[str, ...] = ()
@@ -116,7 +124,8 @@ def encode(program: Program) -> bytes:
         [handler_version.named_source for handler_version in versions],
     ]
 
-    # A list of zeros means the same as an empty or missing one, and may not fit into the note.
+    # A list of zeros means the same as an empty or missing one. We leave it out, because a note's
+    # size is limited. If further fields follow, an empty list keeps their positions.
     if program.started_ms or program.processor:
         optional = [values if any(values) else [] for values in optional]
         optional += [program.started_ms, program.processor]
@@ -224,9 +233,9 @@ def next_agreement(
         return {key: commands[key] for key in commands if key.rpartition(".")[0] not in machines}
 
     offers = {nid: handlers(program.offers) for nid, program in programs.items()}
-    if level < COUNTED_SOURCES:
+    if level < COUNTED_SOURCES:  # level 9
         offers = {nid: without_sources(offered) for nid, offered in offers.items()}
-    elif level < NAMED_SOURCES:
+    elif level < NAMED_SOURCES:  # level 10
         offers = {nid: without_names(offered) for nid, offered in offers.items()}
 
     commands = agree(handlers(current.commands), offers, silent, me)
@@ -256,6 +265,7 @@ def _next_layout(
             layouts.add(matching[0].layout)
     if len(layouts) > 1 and handler_version.layout:
         return handler_version.layout
+    # If the nodes differ and none is agreed yet, `max` prefers any layout to the empty one.
     return max(layouts, default=handler_version.layout)
 
 
@@ -276,8 +286,9 @@ def _is_settled(
     if best.named_source and not handler_version.named_source:
         return False
 
-    # A new Python can change `reach` while `source` stays the same. A replay falls back on `reach`
-    # (`Versions.may_be_unchanged`), so we renew it when no node has the agreed one any more.
+    # A new Python can change `reach` while `source` stays the same. After an edit, a replay uses
+    # `reach` to judge whether the edit may be harmless (`Versions.may_be_unchanged`). So we renew
+    # it when no node has the agreed one any more.
     is_reach_current = any(
         can(offer, handler_version.without_source()) for offer in offers.values()
     )
@@ -328,6 +339,7 @@ def _next_version(
             return current
 
     if isinstance(best, HandlerVersion) and silent:
-        # The active nodes could switch to `best`, but the silent ones may lack it.
+        # The active nodes could switch to `best`, but the silent ones may lack it. So a new command
+        # stays unlisted, and a listed one is refused because of those nodes.
         return None if current is None else silent
     return best

@@ -16,6 +16,9 @@ has the data, the new code gets a *trial*: it runs the log for as long as each e
 
 Steps 2 and 3 also apply if an entry has another outcome in a replay (`digests.outcomes`), and
 step 2 if a repair replaces this node's data (`repair`).
+
+The `CannotApply` says how far the entry got: `is_begun` means that it has changed the data already,
+and `is_applied` that it has run to its end.
 """
 
 from __future__ import annotations
@@ -47,7 +50,8 @@ UNSTATED: Final = HandlerVersion(1, 0, False)  # for `lacking`, if the version i
 def dev_advice(can_go_on: bool) -> str:
     """Return the advice for a stall under `pyraft-fast dev`.
 
-    If the edited program can go on, we do not suggest the earlier one, which may hang again.
+    If the edited program can go on, we advise accepting its results. We suggest putting the earlier
+    program back only otherwise, since the edit may have fixed a call that hung.
     """
     return ACCEPT_ADVICE if can_go_on else PUT_BACK_ADVICE
 
@@ -55,12 +59,14 @@ def dev_advice(can_go_on: bool) -> str:
 def check_known(index: int, record: bytes | memoryview, foreign: dict[str, HandlerVersion]) -> None:
     """Raise CannotApply if an entry has one of the commands that only other nodes can run.
 
-    This looks inside transactions and wrapped commands too. It runs before the entry is applied,
-    since a node that stops halfway can go on only from a snapshot.
+    This also looks inside transactions, and inside RAFT.ONCE, which wraps a command to make retries
+    safe. It runs before the entry is applied, since a node that stops halfway can go on only from a
+    snapshot.
     """
     for target, words in _entry.decode_record(record):
         if (target, words[0]) == (SYSTEM_TARGET, EXEC):
-            # Outside database 0, a write has its target before its name.
+            # `words[2]` lists the transaction's writes. Outside database 0, each has its target
+            # before its name.
             names = [write[1] if isinstance(write[0], int) else write[0] for write in words[2]]
             keys = [key_of(0, str(name).lower()) for name in names]
         elif is_wrapped(words):
@@ -95,7 +101,7 @@ class ApplyStall:
         self.error: CannotApply | None = None
         self._since = 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self.is_fetching = False  # records are skipped until a snapshot comes
+        self.is_fetching = False  # we have asked for a snapshot, and skip entries until it comes
         # Code that finds a problem during an entry sets this. It is called when the entry is
         # complete, and may raise CannotApply.
         self.after_entry: Callable[[], None] | None = None
@@ -166,6 +172,7 @@ class ApplyStall:
             if waited_seconds > OTHERS_SECONDS or error.is_begun:
                 self._find_data(error)
         elif self.may_take_new_code(error):
+            # Allow the newest code in place of the agreed version. The next poll then resumes.
             self._versions.is_lenient = True
             self._versions.find_foreign()
         elif waited_seconds > ALONE_SECONDS or error.is_begun:

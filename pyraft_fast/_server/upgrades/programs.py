@@ -7,6 +7,10 @@ The agreement may name another version of a handler than the newest, so a node o
 - functions that were replaced at run time, because the log may still need them.
 
 If an entry needs a version that is not among them, applying it raises `CannotApply`.
+
+A `HandlerVersion` has four fingerprints: `code`, `reach`, `source` and `named_source`. Each came
+with a higher level and is more exact. We compute them all, since the cluster may be at any level.
+`declared(function)` returns the options that our decorators have recorded on a function.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ from pyraft_fast.errors import RaftException
 
 logger = get_logger(__name__)
 
-REPLACED_MAX: Final = 4  # handlers of one command that are kept
+REPLACED_MAX: Final = 4  # replaced functions that are kept for each command
 GUESSES_SHOWN: Final = 3
 CURE: Final = (
     "Start the program that wrote the entry and stop it cleanly (Ctrl-C or SIGTERM), so that its "
@@ -78,16 +82,18 @@ def lacking(
 
 
 def has_command(keys: Iterable[str], name: str) -> bool:
-    """Whether these keys include a command in any worker: "pay" or "1:pay" for the name "pay"."""
+    """Whether these keys include a command in any worker: "pay" or "2:pay" for the name "pay"."""
     return any(f":{key}".endswith(f":{name}") for key in keys)
 
 
 def handler_version_of(function: Function, version: int, is_stated: bool) -> HandlerVersion:
     """Describe a version of a handler by its two older fingerprints, `code` and `reach`."""
+    # A wrapper of ours supplies `codes`, so that the user's function counts and not the wrapper.
     codes = declared(function).codes
     code, reach = (fingerprint(function), reach_of(function)) if codes is None else codes()
-    # This option changes where the handler writes, but it comes from a decorator, which the
-    # fingerprints leave out. So we add 1 to them, within 32 bits and avoiding 0 (unknown).
+    # With this option, the handler writes to the database that its client has selected. That
+    # changes its effect, but the fingerprints leave our decorators out. So we add 1 to them, within
+    # 32 bits and avoiding 0 (unknown).
     if reach and declared(function).in_callers_database:
         code, reach = code % (2**32 - 1) + 1, reach % (2**32 - 1) + 1
     return HandlerVersion(version, code, is_stated, reach)
@@ -104,12 +110,13 @@ def _offer_of(
     handler_version = handler_version_of(function, version, is_stated)
     definitions: Definitions = {}
     if not (spec.machine or is_stated):
+        # If we have wrapped a function with typed parameters, `adapts` is that function.
         source = source_of(declared(function).adapts or function, _declarations(function))
         definitions = source.checksums_by_name
         handler_version = handler_version._replace(
             source=source.checksum, named_source=source.named_checksum
         )
-        if source.guesses:
+        if source.guesses:  # source that counts only because it might be used, as by `getattr`
             logger.warning(
                 "handler %r gets code or values in a way that cannot be followed, so its code "
                 "includes %s. It is refused while any of that differs between the nodes. To say "
@@ -118,7 +125,8 @@ def _offer_of(
                 ", and ".join(source.guesses[:GUESSES_SHOWN]),
             )
 
-    # An earlier version may have its keys in other arguments than the current one.
+    # An earlier version may take its data keys in other arguments than the current one. `least` and
+    # `most` bound the length of a call.
     if function is not spec.function:
         spec = spec_for(spec.name, function, WRITE, spec.least, spec.most)
     return handler_version._replace(layout=layout_of(spec)), definitions
@@ -127,7 +135,8 @@ def _offer_of(
 def _declarations(function: Function) -> list[object]:
     """Return the options and typed parameters that our decorators have given a handler.
 
-    They affect what it does, but our decorators are left out of its source, so they count apart.
+    They affect what it does, but the fingerprint of its source leaves our decorators out. So the
+    caller adds them to it.
     """
     spec = declared(function)
     found: list[object] = [bool(spec.in_callers_database)]
@@ -139,12 +148,12 @@ def _declarations(function: Function) -> list[object]:
 class Functions:
     """All versions of the program's write handlers.
 
-    A command's *key* is its name, with a prefix such as `1:` if an additional worker has it.
+    A command's *key* is its name, with a prefix such as `2:` if an additional worker has it.
     """
 
     def __init__(self, worker_map: Mapping[int, Any]) -> None:
         self._worker_map = worker_map
-        self._known: dict[str, list[tuple[HandlerVersion, Function]]] = {}
+        self._known: dict[str, list[tuple[HandlerVersion, Function]]] = {}  # preferred first
         self.definitions: dict[str, Definitions] = {}  # of each command's preferred function
 
     def scan(self) -> dict[str, tuple[HandlerVersion, ...]]:
@@ -155,7 +164,7 @@ class Functions:
         offers: dict[str, tuple[HandlerVersion, ...]] = {}
         for worker_offset, worker in list(self._worker_map.items()):
             for spec in worker.table.own_specs():
-                if spec.logged:
+                if spec.logged:  # reads need no agreement
                     key = key_of(worker_offset, spec.name)
                     offers[key] = self._register(key, spec)
         return offers

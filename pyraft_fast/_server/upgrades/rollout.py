@@ -1,9 +1,9 @@
 """Finds the node that should run a batch while the members have different classes for a machine.
 
-Normally the leader runs all writes of machines. Suppose a new release of the program adds the field
-`paid` to `Order`, and the leader still has the old class. It cannot know whether a write should
-keep `paid` or reset it. So the leader's write pipeline hands that batch to a node that has the new
-class, and asks this module which one.
+Normally the leader runs all writes of machines, in its *write pipeline*. A *batch* is a group of
+such calls from one node. Suppose a new release of the program adds the field `paid` to `Order`, and
+the leader still has the old class. It cannot know whether a write should keep `paid` or reset it.
+So the pipeline hands that batch to a node that has the new class, and asks this module which one.
 
 To find out, members whose classes differ send each other an *outline*, which lists their fields and
 writes. They do so every second, and at once after a change. `PeerReleases` compares the outlines
@@ -24,6 +24,7 @@ from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.upgrades.peers import PeerPrograms
 
 KIND: Final = "outline"
+# A note is [KIND, 0, [is_current, outline]].
 PREFIX: Final = packb([KIND, 0, 0])[:-1]  # the bytes of a note before its third field
 SHUNNED_SECONDS: Final = 3.0  # for which a node gets no batch after it has left one undone
 
@@ -44,7 +45,8 @@ class Rollout:
         self._time = time
         self._send_note = send_note
         self._warn = warn
-        self.others: dict[str, bool] = {}  # by node: whether it can compute a batch now
+        # By node with other classes: whether it can run a batch now.
+        self.others: dict[str, bool] = {}
         self._shunned_until: dict[str, float] = {}
         self._sent: dict[str, bytes] = {}  # the last note for each node
         self._received: dict[str, bytes] = {}
@@ -61,6 +63,7 @@ class Rollout:
         differing = []
         for nid in self._peers.members:
             program = self._peers.program_of(nid)
+            # A node below this level takes no part in handing batches to newer code.
             if program.level >= NEWER_CODE_WRITES and program.machines != machines:
                 differing.append(nid)
         for nid in (self.others.keys() | self._sent.keys()).difference(differing):
@@ -69,7 +72,7 @@ class Rollout:
             return
 
         note = packb([KIND, 0, [is_current, self._releases.own()]])
-        if len(note) > DIGESTS_BYTES_MAX:
+        if len(note) > DIGESTS_BYTES_MAX:  # the size limit of any note
             self._warn(
                 "this program has more types than nodes can list to each other, so during the "
                 "rollout older code may run writes on items with newer fields"
@@ -101,7 +104,7 @@ class Rollout:
     # is a checksum of their signatures on the sending node, which shows that node's release.
 
     def is_newer_here(self, names: Sequence[str], code: int) -> bool:
-        """Whether this node should run a batch that comes from another release."""
+        """Whether this node has added fields to the sender's classes, and can run all the calls."""
         return self._releases.is_newer_here(names, code)
 
     def newer_node(self, names: Sequence[str], code: int) -> str:
@@ -116,7 +119,7 @@ class Rollout:
         them twice would bias random choices. If a raffle is run again whenever its winner has a
         newer record, such a player has to win twice.
         """
-        self._delegated.add(unpinned(name.lower()))
+        self._delegated.add(unpinned(name.lower()))  # "orders.add@2" counts as "orders.add"
 
     def has_met_unknown(self, names: Sequence[str]) -> bool:
         """Whether `note_unknown` has recorded any of these commands during this rollout."""

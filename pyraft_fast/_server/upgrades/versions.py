@@ -19,6 +19,10 @@ that of the first run (`digests.outcomes`).
 
 Levels below `LEVEL_MIN` are only replayed. Writes wait until the cluster has risen to it, and
 `why_too_old` says what holds that up.
+
+`self.machines` does the corresponding work for machines. It compares our classes with the stored
+data, and drives migrations. Its `machine_of(key)` names a command's machine, and is empty for a
+handler. Its `is_due` says that all nodes are ready for a migration that has not happened yet.
 """
 
 from __future__ import annotations
@@ -148,7 +152,8 @@ def _fits_into_note(offers: Offers) -> bool:
 def do_agree(node: Context, words: Words) -> bool:
     """Apply `AGREE index agreement [seed]`, and return whether it took effect.
 
-    This is a compare-and-set: it replaces only the agreement that entry `index` established.
+    This is a compare-and-set: it replaces only the agreement that entry `index` established. The
+    new one gets the index of the current entry, which is `store.version`.
     """
     store = node.store
     if store.agreement.index != words[1]:
@@ -169,9 +174,10 @@ class Versions:
     on one node, *foreign* (it is agreed, but this program cannot run it).
 
     - Only an entry changes the agreement, and only if it names the agreement that it replaces.
-    - The level never falls. It rises no higher than every member has reported, and than is needed.
-    - A logged command means the same on every node: `logged` consults only replicated state, and
-      returns None rather than other code.
+    - The level never falls. It rises only when needed. Above `LEVEL_MIN`, every member must have
+      reported that it knows the new level.
+    - A logged command means the same on every node: `logged` follows the replicated agreement. It
+      returns None rather than other code, except in the three cases at the top of this module.
     """
 
     def __init__(
@@ -195,7 +201,8 @@ class Versions:
         self.is_lenient = False  # changes are accepted until this node has caught up
         self._is_comparing = False  # see `set_comparing`
         self.accepted: dict[str, HandlerVersion] = {}  # agreed versions that newer code replaces
-        self.surely_edited: set[str] = set()  # those of them that differ in code that they name
+        # Those of them for which the edit is not of the kind that `may_be_unchanged` allows.
+        self.surely_edited: set[str] = set()
         self.on_trial: dict[str, HandlerVersion] = {}  # agreed versions whose edits are on trial
 
         self._leads = False
@@ -419,10 +426,11 @@ class Versions:
         The first writes of machines depend on the members' classes, and should not have to wait a
         second for the regular announcements. A program without machines asks nobody.
         """
+        # Levels start at 1, so only members that have never reported are below it.
         return tuple(self.peers.below(1)) if self.mine.machines else ()
 
     def propose_shift(self, shift_ms: int) -> None:
-        """Correct the distance between the log's clock and the members' wall clocks."""
+        """Propose to record that the members' wall clocks are `shift_ms` ahead of the log's."""
         agreement = self.host.store.agreement
         self._offer(agreement, agreement._replace(shift_ms=shift_ms))
 
@@ -488,6 +496,7 @@ class Versions:
             return
         for conflict in self.machines.conflicts():
             self._warn(f"{conflict}. Its commands are refused")
+        # These ask whether removed and added fields are really renames.
         for question in self.machines.questions():
             self._warn(question)
 
@@ -567,12 +576,15 @@ class Versions:
     def _should_propose(self, agreement: Agreement) -> bool:
         """Whether this node proposes agreements. The leader does, and in two cases a follower."""
         if agreement.level < LEVEL_MIN:
-            # A leader with an older release would stay at this level, where we take no writes. We
-            # must have caught up, because the level also looks this low while the data are loaded.
+            # A leader with an older release would stay at this level, where we take no writes. So a
+            # follower proposes too, unless all members are known to be as new as we are. We must
+            # have caught up, because the level also looks this low while the data are being loaded.
             return self.is_current and (self._leads or not self.is_known(LEVEL))
 
-        # A command that needs a higher level asks only once, when it is admitted. The leader
-        # does not know of that, so the follower repeats its own proposal.
+        # A command that needs a higher level calls `need` only once, on the node that receives it.
+        # The leader does not know of that, so the follower repeats its own proposal. It must hear a
+        # majority (`+ 1` counts itself), since the proposal leaves out the nodes that it cannot
+        # hear.
         active, _ = self._active_programs()
         has_majority = 2 * len(active) > len(self.peers.members) + 1
         return self._leads or (has_majority and self._asked_level > agreement.level)
@@ -614,6 +626,8 @@ class Versions:
         """Propose to replace `agreement` with `changed`."""
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         words = [AGREE, agreement.index, changed.encode()]
+        # From this level on, commands' random numbers depend on a replicated seed. Supply the
+        # first.
         if agreement.level < RANDOM_SEEDS <= changed.level:
             words.append(self.owner.new_seed())
         self.owner.write_ahead(words)
@@ -637,6 +651,7 @@ class Versions:
         return self.owner.save_copy(saved, path)
 
     def switched(self) -> None:
+        """Let writes go on, now that a machine's switch to its next version has ended."""
         self.owner.update_serving()
 
     def overview(self) -> dict[str, Any]:
@@ -652,6 +667,8 @@ class Versions:
                 for key, handler_version in commands
                 if isinstance(handler_version, HandlerVersion) and not self.machines.machine_of(key)
             },
+            # Checksums of each handler's source, if our preferred version (`[:1]`) is the agreed
+            # one.
             "definitions": {
                 key: dict(self._functions.definitions.get(key, {}))
                 for key, handler_version in commands
@@ -708,23 +725,28 @@ class Versions:
                 handler_version = changed.commands[key]
         if isinstance(handler_version, HandlerVersion):
             return self._functions.find(key, handler_version) or refusal(name, [self.host.nid])
+        # Here `handler_version` is the tuple of the nodes that lack the command, or None.
         return refusal(name, handler_version or self._nodes_without(key))
 
     def _dispatch_to_machine(self, key: str, newest: Function) -> Function | RaftException:
         """Like `dispatch`, for a machine's write, which the leader's write pipeline will run."""
         if not self.peers.members and self.machines.is_due:
             return newest  # the migration goes into the log first
+        # This is a stated version, so it matches by its number alone.
         active = HandlerVersion(self.machines.active_version(key), 0, True)
         return self.machines.refusal(key) or self._functions.find(key, active) or newest
 
     def is_computed(self, target: int, name: str) -> bool:
         """Whether one node has run this logged command, so that the others only store its result.
 
-        That is so for the writes of machines, and for computed steps of a migration.
+        That is so for the writes of machines, and for the steps of a migration that carry their
+        results (COMPUTED_STEP).
         """
         agreement, key = self.host.store.agreement, unpinned(name.lower())
         if target == SYSTEM_TARGET:
             return name == COMPUTED_STEP
+        # Our program may lack the machine, so we go by the name: it is in the main worker, has a
+        # dot, and is neither a handler nor built in. `unpinned` has removed a version such as "@2".
         return target <= 0 and key not in agreement.commands and is_programs(agreement, key)
 
     def need(self, level: int, name: str) -> RaftException | None:
@@ -776,6 +798,7 @@ class Versions:
             return self._find(key, handler_version)
 
         # The agreement has no version, so this is a built-in command, or else it is refused.
+        # Commands that act on a client's connection cannot run from the log.
         ours = SPECS.get(low)
         if (
             handler_version is None
@@ -786,7 +809,8 @@ class Versions:
             return ours.function
 
         def refused(node: object, words: Words) -> None:
-            # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
+            # The text may differ between nodes, but the class must not. RAFT.ONCE, which stores
+            # replies for retries, goes by the class, so the data would differ.
             raise TryAgain(str(self.machines.refusal(key) or refusal(low, handler_version or ())))
 
         mark(refused, source=Source.BUILT_IN)
@@ -817,6 +841,7 @@ class Versions:
         silent = set(self._active_programs()[1])
         keys = [key for key in self.mine.offers if not self.machines.machine_of(key)]
         known = [agreement.commands.get(key, ()) for key in keys]
+        # Look for a handler that is not listed yet, or is refused only because of awaited nodes.
         return any(
             not isinstance(handler_version, HandlerVersion) and silent.issuperset(handler_version)
             for handler_version in known
