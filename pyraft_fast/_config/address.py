@@ -28,6 +28,7 @@ OPTIONAL: Final = "-"  # as in `--bind -::1`: skip this address if the host does
 REDIS_PORT: Final = 6379
 # A password may contain commas, spaces and even an @, so it ends at the last @ before the next URL.
 CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!://).)*@", re.DOTALL)
+# Captures the host and port of a URL without credentials, and skips its database and options.
 URL: Final = re.compile(r"(?:rediss?|valkeys?|tcp|https?)://([^/?]*)(?:/\d*)?(?:\?.*)?$", re.I)
 
 
@@ -81,7 +82,11 @@ def may_hold_password(text: str) -> bool:
 
 
 def without_url(text: str) -> str:
-    """Replace a URL at the end of `text`, such as redis://user:password@host/0, with HOST:PORT."""
+    """Replace a URL at the end of `text`, such as redis://user:password@host/0, with HOST:PORT.
+
+    A Redis or Valkey URL without a port gets 6379. Any other URL without one only loses its
+    credentials, and `parse_address` refuses it later.
+    """
     text = CREDENTIALS.sub("", text.strip())
     url = URL.search(text)
     if url is None:
@@ -286,6 +291,8 @@ def parse_ensemble(text: str | None) -> dict[str, str]:
     if text is None:
         return ensemble
     for entry in split_list(text):
+        # `split_list` has reduced all usable URLs. One that is left must not be split, or an error
+        # might quote a part of its password. `parse_address` refuses it without showing it.
         nid, slash, where = ("", "", entry) if "://" in entry else entry.rpartition("/")
         if not slash and not may_hold_password(entry):
             nid, slash, where = entry.rpartition("=")  # as in etcd

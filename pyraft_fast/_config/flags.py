@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn
 from pyraft_fast._config.settings import SETTINGS
 
 LOCAL_ADDRESS: Final = "127.0.0.1:5010"  # for commands that are given none
+# The words that are safe to quote as flags. `-loglevel` and `-logfile` have only one dash.
 FLAG: Final = re.compile(r"--[a-zA-Z-]{1,40}|-[a-zA-Z]|-log[a-z]*")
 LISTS: Final = ("-e", "--bind", "--group-seeds")  # the flags that take several values
 USUAL_FLAGS: Final = {
@@ -55,7 +56,10 @@ REDIS_FLAGS: Final = {
 
 
 def suggestion(word: str, known: Iterable[str]) -> str:
-    """Return "; did you mean ...?" with the closest known word, or "" if none is close."""
+    """Return "; did you mean ...?" with the closest known word, or "" if none is close.
+
+    A word of three or more letters may be an abbreviation. Failing that, we look for a typo.
+    """
     bare = {flag.lstrip("-"): flag for flag in known}
     wanted = word.lstrip("-")
     longer = [flag for flag in bare if len(wanted) > 2 and flag.startswith(wanted)]
@@ -110,7 +114,7 @@ class FlagParser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the message, and exit with status 2."""
-        hint = "" if "?" in message else f" (see {self.help_flag})"
+        hint = "" if "?" in message else f" (see {self.help_flag})"  # "did you mean ...?" is enough
         self.exit(2, f"{self.prog}: {message}{hint}\n")
 
 

@@ -1,8 +1,8 @@
 """Reads passwords and secrets, so that they mean the same in a flag, a variable and a file.
 
 `echo` adds a line end, Notepad a byte order mark, and PowerShell's `>` writes UTF-16. None of that
-is part of a password, and neither is white space around it. Every function here raises ConfigError
-with a message that names the source and never quotes its content.
+is part of a password, and neither is white space around it. Failures raise ConfigError, with a
+message that may name a file but does not quote its content.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ ENCODINGS: Final = {
 # UTF-16's mark as it arrives through "$(cat file)". The shell drops only the zero bytes, and Python
 # decodes the mark's two bytes as surrogates.
 SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
-# A secret in base64 may begin with "//", so only "#" counts without a space after it.
+# A comment begins with "#", ";" or "//". The last two count only before a space or the line's end,
+# since a secret in base64 may begin with "//".
 COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
 
 
@@ -49,7 +50,10 @@ def is_comment(line: str) -> bool:
 
 
 def check_password(password: str) -> list[str]:
-    """Return the warnings about the clients' password, and refuse one that is all comments.
+    """Return the warnings about the clients' password, or raise ConfigError.
+
+    It is refused if it has several lines and all are comments, as in a template that nobody has
+    filled in. A single such line may be a real password.
 
     A password is its file's whole text. We cannot skip a comment in it, because clients that read
     the same file send all of it.

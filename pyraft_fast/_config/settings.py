@@ -2,8 +2,12 @@
 
 Each field of `Settings` is also an argument of `RaftNode`. Its `Setting` gives the flag and the
 name in CONFIG. The command line, CONFIG and the tables in docs/settings.md are generated from
-these, and the consensus process gets the same record. So a value is checked by the same rule
+these, and the consensus process gets the same values. So a value is checked by the same rule
 wherever it comes from.
+
+A *handler* is a function that the user's program registers as a command, and a *machine* is a class
+of that program with replicated fields. *Digests* are hashes of what commands have changed, which
+nodes compare to notice that their data differ.
 """
 # Annotations are not postponed here, so that help(RaftNode) shows types rather than strings.
 
@@ -50,8 +54,10 @@ from pyraft_fast._config.syntax import Directive
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.read_level import parse_level
 
-INITIAL_VALUES: Final = "node.data"  # in `Settings.load`, for values set before the start
-COMMANDS_MAX: Final = 2**63 - 1
+# `Settings.load` has this in place of a file name if a new cluster starts from the values that the
+# program has put into `node.data` before the start.
+INITIAL_VALUES: Final = "node.data"
+COMMANDS_MAX: Final = 2**63 - 1  # as the upper end of a range, it stands for no limit
 EVENTS: Final = "g$lshzxetd"  # the classes of keyspace notifications that A stands for
 UNITS: Final = {
     "b": 1, "k": 1000, "kb": 1 << 10, "m": 10**6, "mb": 1 << 20, "g": 10**9, "gb": 1 << 30,
@@ -94,6 +100,7 @@ def memory(value: object) -> int:
     text = value if isinstance(value, str) else ""
     digits = text.rstrip("bkmgiBKMGI")
     unit = UNITS.get(text[len(digits) :].lower() or "b")
+    # BYTES_MAX has 19 digits.
     if unit is None or not digits.isascii() or not digits.isdigit() or len(digits) > 19:
         raise ConfigError("argument must be a memory value")
     size = int(digits) * unit
@@ -120,7 +127,10 @@ def _buffer_bytes(value: object) -> int:
 
 
 class OutputLimit(NamedTuple):
-    """One class of `client-output-buffer-limit`; 0 bytes set no limit."""
+    """One class of `client-output-buffer-limit`; 0 bytes set no limit.
+
+    A client is disconnected at `hard_bytes`, or after `soft_seconds` above `soft_bytes`.
+    """
 
     hard_bytes: int = 0
     soft_bytes: int = 0
@@ -197,7 +207,10 @@ def _sync_mode(value: object) -> str:
 
 
 def _event_letters(value: object) -> str:
-    """Read classes of keyspace notifications, and write them as Redis does."""
+    """Read classes of keyspace notifications, and write them as Redis does.
+
+    A does not include n (new keys) or m (misses). K and E choose the channels to publish on.
+    """
     given = _text(value)
     if not set(given) <= set("A" + EVENTS + "nKEm"):
         raise ConfigError("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
@@ -306,7 +319,7 @@ class Setting(NamedTuple):
 
     `value` is the placeholder in --help; a flag without one is a switch. `config` is the name in
     CONFIG, or "" if it has none, and `show` formats the value there. `changes` allows CONFIG SET.
-    A `secret` is never shown.
+    The value of a `secret` is not shown, and `for_consensus` leaves it out by default.
     """
 
     flag: str
@@ -343,7 +356,7 @@ class Settings:
         "other members, separated by commas: [ID/]HOST:PORT (a name may resolve to several)",
         _members,
     )
-    peer: bool = False  # from pyraft, which used the same class for peers
+    peer: bool = False  # must be False; it keeps the order of pyraft's arguments
     worker: Any = None  # a Worker in place of the default handler tables
     overwrite_peer: bool = _setting(
         "-o", "take over the id when a member with another address holds it", default=False
@@ -605,7 +618,7 @@ class Settings:
     slow_us: int = _setting(
         "--slowlog-log-slower-than US",
         "record commands that run for this many microseconds in SLOWLOG; -1 records none",
-        number(-1, COMMANDS_MAX // 1000, "microseconds"),
+        number(-1, COMMANDS_MAX // 1000, "microseconds"),  # fits 64 bits as nanoseconds
         "slowlog-log-slower-than",
         changes=True,
         default=10_000,
@@ -767,6 +780,7 @@ class Settings:
     hints: dict[str, str] = field(default_factory=dict, init=False)
     # CONFIG SET calls this after it has changed some fields.
     on_change: Callable[[], None] = field(default_factory=lambda: _nothing, init=False)
+    # The sizes of the ring buffer between the two processes, and of one log file.
     ring_bytes: int = field(default=RING_BYTES, init=False)
     segment_bytes: int = field(default=SEGMENT_BYTES, init=False)
 
@@ -857,7 +871,10 @@ class Settings:
 
     @property
     def clients_allowed(self) -> int:
-        """`clients_max`, or less if the limit of open files is too low for that."""
+        """`clients_max`, or less if the limit of open files is too low for that.
+
+        FILES_KEPT descriptors are reserved for the node itself and its program.
+        """
         files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         return min(self.clients_max, max(1, files_max - FILES_KEPT))
 
@@ -879,7 +896,11 @@ class Settings:
 
     @property
     def commit_at_once(self) -> bool:
-        """Whether followers must learn of each commit at once, because answers wait for digests."""
+        """Whether the leader must tell followers of each commit at once.
+
+        With `--digests all`, a reply waits until a majority has applied its entry with the same
+        digest. Followers can apply it only when they know that it is committed.
+        """
         return self.digests == "all"
 
     @property
@@ -902,7 +923,7 @@ class Settings:
         named = {
             setting.config: setting.show(getattr(self, name)) for name, setting in SETTINGS.items()
         }
-        del named[""]
+        del named[""]  # the settings that have no name in CONFIG
         named["maxclients"] = str(self.clients_allowed)
         return {**named, "bind": " ".join(self.binds), "port": str(self.port)}
 
@@ -917,7 +938,7 @@ class Settings:
 
     @classmethod
     def from_serving(cls, given: Mapping[str, Any]) -> "Settings":
-        """Rebuild and check the settings of a START frame. Raises ConfigError."""
+        """Rebuild and check the settings that `for_consensus` has given. Raises ConfigError."""
         own = {"load", "segment_bytes"} & set(given)  # the constructor does not take these
         try:
             settings = cls(**{name: value for name, value in given.items() if name not in own})

@@ -24,7 +24,9 @@ WORD: Final = re.compile(
 )
 ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)")
 ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
-# Word processors and web pages put these characters in place of quotes and spaces.
+# Word processors and web pages put these characters in place of quotes and spaces. LOOKALIKES
+# matches a word that begins or ends with a curly quote, or ends with a no-break or zero-width
+# space. INVISIBLE finds zero-width characters, and any white space but blanks and tabs.
 LOOKALIKES: Final = re.compile("^[\u201c\u201e\u2018].*|.*[\u201d\u2019\xa0\u200b]$")
 INVISIBLE: Final = re.compile(r"[^\S \t]|[\u200b\ufeff]")
 
@@ -84,6 +86,7 @@ def read_directives(file: str) -> list[Directive]:
 
             folder = last_dir(found)
             pattern = directive.locate(directive.value(), folder)
+            # A name with wildcards may match nothing, whereas a plain name must exist.
             is_pattern = glob.escape(pattern) != pattern and not os.path.exists(pattern)
             for included in sorted(glob.glob(pattern)) if is_pattern else [pattern]:
                 if (real := os.path.realpath(included)) in parents:
@@ -113,6 +116,7 @@ def _parse(
         raise ConfigError(f"{file} is not a text file; to load data, use `pyraft-fast import`")
     for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
         # Files that were joined with `cat` may have a byte order mark on any line.
+        # \x1a is Ctrl-Z, with which some Windows tools end a file.
         line = line.lstrip(BOM).strip(" \t\f\v\x1a")
         if not line.strip() or line.lstrip().startswith("#"):
             continue

@@ -51,7 +51,8 @@ OWN: Final = {
 }
 # The settings whose directives take several words.
 LISTS: Final = ("ensemble", "bind", "group_seeds", "output_limits", "tls_protocols")
-RESTRICTIONS: Final = ("user", "rename-command", "acl-pubsub-default")  # see `_commands.acl`
+# These lines limit what clients may do. We only collect them, and `_commands.acl` applies them.
+RESTRICTIONS: Final = ("user", "rename-command", "acl-pubsub-default")
 # An unknown directive with one of these in its name may be meant to keep somebody out.
 PROTECTIVE: Final = re.compile("acl|allow|auth|bind|deny|disable|pass|protect|secret|ssl|tls|user")
 # Two ways to give one thing. A flag for either overrides both directives.
@@ -82,6 +83,7 @@ def read_configuration(
 ) -> Configuration:
     """Read a file. The values leave out those that `flags` override. Raises ConfigError.
 
+    `flags` has the values from the command line, by their names in `Settings`.
     `default_folder` is the volume of the container image, if the node runs in that.
     """
     found = Configuration(file)
@@ -186,6 +188,7 @@ def _choose_volume(found: Configuration, default: str) -> str:
         return default
 
     # Debian's redis.conf names /var/lib/redis. If we created that, it would end with the container.
+    # So a missing folder must lie under a mount point. `[:-1]` leaves out "/", which always is one.
     if not os.path.isdir(named) and not any(map(os.path.ismount, Path(named).parents[:-1])):
         found.warnings.append(
             f"`dir {named}` is ignored, because no volume is mounted there; the node uses {default}"
@@ -216,6 +219,7 @@ def _is_known(directive: Directive) -> bool:
     word = re.split(r"[=:]", name.lstrip("-"))[0].replace("_", "-")
     is_name = directive.words and re.fullmatch(r"[a-z][a-z0-9-]{1,60}", name)
     may_be_new = is_name and "-" in name and not PROTECTIVE.search(name)
+    # A new directive often resembles an older one that we ignore, so that likeness is no error.
     known = [*OWN, *RESTRICTIONS, *redis_only.REFUSED, *(() if may_be_new else redis_only.IGNORED)]
     if close := difflib.get_close_matches(word, known, 1, 0.8):
         raise directive.error(f"unknown directive; did you mean `{close[0]} VALUE`?")
@@ -286,6 +290,7 @@ def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
 
     # Advertise a host that is not optional, and if possible not loopback. For a wildcard, we leave
     # the host empty, and `read_address` fills in this machine's outward address.
+    # A leading "-" marks a host as optional: it is skipped if this machine lacks it.
     binds = (given.get("bind") or values.setdefault("bind", "0.0.0.0 -::")).split()
     hosts = [address for address in binds if not address.startswith(OPTIONAL)] or [binds[0][1:]]
     host = min(hosts, key=is_loopback)
@@ -315,11 +320,16 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     """Keep strangers off the port for other nodes, if the file keeps them off the clients' port.
 
     Redis has no such port, so its files never mention it. For a node on its own, this returns a
-    secret that nobody knows. Raises ConfigError for one that needs other nodes.
+    random cluster secret, so that nobody can connect as a node. It returns None if no protection is
+    needed, if nodes authenticate already, or if the operator has waived that (`accept_unproven`).
+
+    Raises ConfigError if the node expects peers, since they could not know the secret. That
+    includes a node whose member list names only itself so far (`alone_in_list`).
     """
     values = found.values
     has_login = values.get("password") or values.get("password_file") or values.get("acl_file")
     has_login = has_login or has_user_lines(settings)
+    # If TLS is on the node's own port, clients have no way in without it.
     has_tls = values.get("tls_port") == settings.port
     relies_on_protected_mode = settings.protected and not is_loopback(settings.bind_host)
     restricts_clients = has_login or has_tls or relies_on_protected_mode

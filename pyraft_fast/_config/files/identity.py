@@ -32,6 +32,7 @@ def choose_nid(default: str, addr: str, folder: str, ensemble: Mapping[str, str]
         files = os.listdir(folder)
     except OSError:
         return default
+    # A node counts if it has a log here, or a backup that `pyraft-fast restore` has left for it.
     found = sorted({*names.nids(files), *names.restored_nids(files)})
     if not found or default in found:
         return default
@@ -48,6 +49,7 @@ def choose_nid(default: str, addr: str, folder: str, ensemble: Mapping[str, str]
     # The folder has one node's data. They are ours, unless that node is a neighbour in pyraft's
     # style: we list it as another member, or it is running while we join a cluster.
     (nid,) = found
+    # If it was given no id, it is named after its address, so we compare with addresses too.
     is_listed = any(nid == other or _plain(nid) == _plain(at) for other, at in others)
     # A running node with a Unix socket is no neighbour. It is shared by the workers of a web
     # server, and we may be one of them, so we need the same id.

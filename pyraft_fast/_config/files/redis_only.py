@@ -1,4 +1,4 @@
-"""The directives of Redis and Valkey that are no settings of a node.
+"""The directives of Redis and Valkey that a node has no setting for.
 
 Most of them tune something that a node does not have, and are ignored. A few restrict what clients
 may do, or decide which data the server has. Ignoring those would be dangerous, so they are refused.
@@ -67,7 +67,10 @@ def is_known(name: str) -> bool:
 
 
 def check(directive: Directive, has_tls: bool) -> None:
-    """Raise ConfigError if ignoring the directive is unsafe."""
+    """Raise ConfigError if ignoring the directive is unsafe.
+
+    Without TLS, the directives about it restrict nothing, and so are safe to ignore.
+    """
     name, text = directive.name, " ".join(directive.words).lower()
     if name not in REFUSED or text in HARMLESS or (name.startswith("tls-") and not has_tls):
         return

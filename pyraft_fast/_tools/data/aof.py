@@ -23,8 +23,9 @@ from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast.errors import DamagedFile, StorageError
 
 STARTS: Final = (b"*", b"#")  # a command or an annotation
+# Matches "appendonly.aof.2.incr.aof", and captures the AOF's name, the number and the kind of part.
 PART: Final = re.compile(r"(.+)\.(\d+)\.(base|incr)\.(?:rdb|aof)(?:\.gz)?")
-# What to look for in a folder, best first. As in Redis, an AOF takes precedence over an RDB file.
+# The files to look for in a folder, best first. As in Redis, an AOF wins over an RDB file.
 PATTERNS: Final = ("*.manifest", "*/*.manifest", "*.base.???", "*.aof", "*.rdb")
 LINE_BYTES_MAX: Final = KIB
 ARGUMENT_BYTES_MAX: Final = 512 * MIB  # Redis' own limit
@@ -34,7 +35,7 @@ class AofFiles(NamedTuple):
     """The files to load, in order."""
 
     paths: list[Path]
-    is_aof: bool
+    is_aof: bool  # False if the name does not tell, so that the caller must look at the content
 
 
 def find_parts(name: str) -> AofFiles:
@@ -128,7 +129,7 @@ def read_commands(file: BinaryIO, name: str) -> Iterator[list[str]]:
     complete command, or DamagedFile.
     """
     transaction: list[list[str]] | None = None
-    complete = file.tell()
+    complete = file.tell()  # the offset after the last complete command or transaction
     try:
         while line := file.readline(LINE_BYTES_MAX):
             if line.startswith(b"#"):

@@ -1,6 +1,6 @@
 """Rewrites the commands in an AOF that a node would not accept from a client.
 
-Recent versions of Redis and Valkey log options and internal commands that our handlers lack. Most
+Recent versions of Redis and Valkey log options and internal commands that our nodes lack. Most
 have a simple equivalent, which `scratch` runs in their place: `SET k v IFEQ old` becomes `SET k v`.
 
 A conditional write is logged only if it took effect, so conditions can simply be dropped. Commands
@@ -20,7 +20,8 @@ from pyraft_fast._rdb.streams import NOBODY
 
 Commands = list[list[str]]
 SET_CONDITIONS: Final = frozenset({"IFEQ", "IFNE", "IFDEQ", "IFDNE"})
-# Options of XADD and XTRIM to drop, with their lengths in words. Redis logs `MAXLEN ~ 5 LIMIT 100`
+# Options of XADD and XTRIM to drop, with their lengths in words. KEEPREF is the default, and the
+# IDMP options only let Redis recognize a producer's retries. Redis logs `MAXLEN ~ 5 LIMIT 100`
 # with its exact result, as in `MAXLEN = 20 LIMIT 100`, and ignores the limit when it loads that.
 STREAM_DROPPED: Final = {"KEEPREF": 1, "IDMPAUTO": 2, "IDMP": 3, "LIMIT": 2}
 
@@ -53,12 +54,14 @@ def _msetex(words: list[str]) -> Commands:
 
 
 def _hsetex(words: list[str]) -> Commands:
+    """Drop the conditions from `HSETEX key options... FIELDS ...`."""
     at = [word.upper() for word in words].index("FIELDS", 2)
     options = [word for word in words[2:at] if word.upper() not in ("FNX", "FXX", "NX", "XX")]
     return [[*words[:2], *options, *words[at:]]]
 
 
 def _xadd_or_xtrim(words: list[str]) -> Commands:
+    """Drop the options in STREAM_DROPPED, with their arguments."""
     kept, at = words[:2], 2
     while at < len(words) and not words[at][:1].isdigit():  # up to the entry's id
         option = words[at].upper()
@@ -78,14 +81,20 @@ def _xdelex(words: list[str]) -> Commands:
 
 
 def _xnack(words: list[str]) -> Commands:
-    """Turn `XNACK ... FAIL`, which releases pending entries, into an XCLAIM by NOBODY."""
+    """Turn `XNACK ... FAIL`, which releases pending entries, into an XCLAIM by NOBODY.
+
+    NOBODY is the consumer with the empty name, under which Redis' XPENDING shows released entries.
+    """
     options, ids = _split(words, 3, "IDS")
     claim = ["xclaim", *words[1:3], NOBODY, "0", *ids, "TIME", "0", "JUSTID"]
     return [claim if options == {"FAIL"} else words]
 
 
 def _restore(words: list[str]) -> Commands:
-    """Fill in a checksum of zeros, as Redis 8 logs it for collections that arrive with a slot."""
+    """Replace a payload's checksum with the real one, if it is all zeros.
+
+    Redis 8 logs such payloads for the collections that it receives in a slot migration.
+    """
     payload = raw(words[3])
     body, check = payload[:-CHECK_BYTES], payload[-CHECK_BYTES:]
     if any(check):
@@ -96,7 +105,8 @@ def _restore(words: list[str]) -> Commands:
 def _function(words: list[str]) -> Commands:
     """Drop a FUNCTION RESTORE without libraries, but keep the effect of its FLUSH option.
 
-    A slot migration logs the old owner's libraries even if there are none.
+    A slot migration logs the old owner's libraries even if there are none. The payload then
+    consists of only its footer.
     """
     if words[1].upper() != "RESTORE" or len(raw(words[2])) > FOOTER_BYTES:
         return [words]
@@ -117,7 +127,8 @@ def emptied_slots(words: list[str]) -> set[int] | None:
 
 
 RULES: Final[dict[str, Callable[[list[str]], Commands]]] = {
-    "cluster": lambda words: [] if words[1].upper() == "SYNCSLOTS" else [words],  # Valkey's moves
+    # Valkey logs SYNCSLOTS to track its slot migrations.
+    "cluster": lambda words: [] if words[1].upper() == "SYNCSLOTS" else [words],
     "function": _function,
     "hsetex": _hsetex,
     "msetex": _msetex,

@@ -10,7 +10,8 @@ Files never change once they have their name. Those with entries may overlap: th
 11-12, 13-14 and 15-16 into 11-16, and removes the small files only later. Readers accept that, so
 a mirror of the folder from which nothing is ever deleted is a valid archive too.
 
-Release 0.9 wrote no outcomes, and reads no further than the last entry.
+Files from release 0.9 have no outcomes. That release can still read ours, because it ignores
+whatever follows the last entry.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 
 STAMP: Final = "%Y%m%dT%H%M%SZ"
-# The groups are the cluster, an index, and either the last index or the time of the download.
+# This captures the cluster, an index, and either the last index or the time of the download.
 NAME: Final = re.compile(
     r"([0-9a-f]{16})-(\d{12,20})-(?:(\d{12,20})\.entries|(\d{8}T\d{6}Z)\.backup)", re.ASCII
 )
@@ -52,7 +53,7 @@ class EntriesFile(NamedTuple):
 
         index = self.first
         with contextlib.suppress(ProtocolError):
-            for record in records(data, 0, 1):
+            for record in records(data, 0, 1):  # from offset 0, without padding
                 if header(record).index != index or index > self.last:
                     break
                 yield record
@@ -90,7 +91,7 @@ class Archive:
                 f"{folder} has files of the clusters {' and '.join(clusters)}; move those of one "
                 "cluster to a folder of their own"
             )
-        self.cluster = "".join(clusters)
+        self.cluster = "".join(clusters)  # its id, or "" if the folder has no files of an archive
 
         for match in found:
             path = os.path.join(folder, match[0])
@@ -153,6 +154,7 @@ class ArchiveHistory(History):
                 self._add(backup.path, read_meta(backup.path))
             except DamagedFile as error:
                 self.warnings.append(str(error))
+        # An archive belongs to no particular node, but a replay needs an id, so take any member's.
         self.nid = next((member.nid for member in self.members.members), "1")
 
     def outcomes(self, after: int, last: int) -> Iterator[OutcomeRecord]:
@@ -163,6 +165,11 @@ class ArchiveHistory(History):
                     after = file.last
 
     def entries(self, after: int) -> Iterator[bytes]:
+        """Yield each record after index `after` once, in order, and skip those that are lost.
+
+        While the caller handles the first record after a damaged part, `read_error` describes the
+        damage. It stays set at the end if no good record has followed.
+        """
         self.read_error = ""
         for file in Archive(self._folder).entries:
             if file.last <= after:
@@ -173,7 +180,7 @@ class ArchiveHistory(History):
                     if index > after:
                         yield record
                         after = index
-                        self.read_error = ""  # the caller has now seen it, along with the gap
+                        self.read_error = ""
             except StorageError as error:
                 # Carry on, since an overlapping file may have the same entries.
                 self.read_error = str(error)

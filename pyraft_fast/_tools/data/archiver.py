@@ -9,7 +9,9 @@ Barriers
 --------
 A restore loads a snapshot and replays entries. A *barrier* is a place that a replay cannot be
 relied on to cross: a gap, a lost or damaged file, a repair, or an agreement, which may bring
-another version of the program. Each barrier calls for a new snapshot.
+another version of the program. Each barrier calls for a new snapshot. An entry about groups counts
+too, and the next snapshot shows whether the keys have been split. An archive cannot cover several
+groups, because their logs share no single moment.
 
     entries      101 ... 150   (dropped by the node)   201 ... 210 211 ...
     snapshots   A                                               B
@@ -129,6 +131,7 @@ def _restorable(archive: Archive) -> tuple[int, float]:
     This goes by the files' names, from the newest snapshot on. Without a snapshot, all entries
     count. The age is 0 if it is not known.
     """
+    # `paths` holds that snapshot and the last file reached. The newer one gives the age.
     paths = [backup.path for backup in archive.backups[-1:]]
     reached = archive.backups[-1].last if paths else 0
     for file in archive.entries:
@@ -168,7 +171,7 @@ class Archiver:
         # cluster's first answer. Below `_barrier_index`, the archive is not even restorable.
         self._snapshot_index = archive.backups[-1].last if archive.backups else 0
         self._needed_index = 0
-        self._barrier_index = 1
+        self._barrier_index = 1  # so an archive without a snapshot is not restorable
         self._has_seen_groups = False  # if so, a snapshot may hold only one group's keys
         self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
 
@@ -178,7 +181,8 @@ class Archiver:
 
         # Metrics. `current_at` is the last time at which a restore would have had every write.
         # A restart must not reset that lag, so it starts from the age of the files. If those have
-        # a gap, `_gap_index` holds it back even before `_inspect` has set a barrier.
+        # a gap, `current_at` must stand still even before `_inspect` has set a barrier. So it
+        # advances only once a snapshot has reached `_gap_index`.
         reached, age_seconds = _restorable(archive)
         self.current_at = time.monotonic() - age_seconds
         self._gap_index = self.last if reached < self.last else 0
@@ -344,6 +348,7 @@ class Archiver:
                 raise StorageError(OTHER_LOG.format(self._folder))
 
             self.cluster = cluster
+            # At its first answer, ask for a snapshot of the cluster's present state.
             self._needed_index = self._needed_index or commit
             if not pieces or last == 0:
                 break
@@ -401,7 +406,8 @@ class Archiver:
             count = min(EXPORTED_OUTCOMES_MAX, last + 1 - start)
             try:
                 pieces.append(raw(self._client.command("RAFT.ENTRIES", start, "OUTCOMES", count)))
-            except (CommandError, ReplyError):  # release 0.9; a restore says what it cannot check
+            except (CommandError, ReplyError):
+                # Release 0.9 lacks OUTCOMES. A restore then warns that it cannot check the entries.
                 break
         return b"".join(pieces)
 
@@ -413,19 +419,21 @@ class Archiver:
         self._unmerged.append((data, outcomes))
         count, size = len(self._unmerged), sum(len(entries) for entries, _ in self._unmerged)
         if count >= MERGE_FILES or size >= FILE_BYTES:
-            if size < count * MIB:  # large files are not worth a second copy
+            # Merging writes the data a second time, which pays only if the files are small.
+            if size < count * MIB:
                 with contextlib.suppress(StorageError):  # the small files will do
                     self._write(self._unmerged, last)
             self._unmerged = []
 
     def _write(self, parts: list[tuple[bytes, bytes]], last: int) -> None:
+        """Write pairs of entries and outcomes as one file, with all the entries first."""
         entries, outcomes = zip(*parts, strict=True)
         name = entries_name(self.cluster, header(entries[0]).index, last)
         with replacing(os.path.join(self._folder, name), [b"".join(entries + outcomes)]):
             pass
 
     def _fetch_snapshot(self) -> None:
-        """Download a snapshot, and add it to the archive if it fits. Raises RaftException."""
+        """Download a snapshot, check it, and add it to the archive. Raises RaftException."""
 
         def pieces() -> Iterator[bytes]:
             command = self._client.command
@@ -440,6 +448,7 @@ class Archiver:
         meta = write_file(incoming, pieces())
         if f"{meta.cluster:016x}" != self.cluster:
             raise StorageError("it belongs to another cluster")
+        # `marks_part` finds the item which says that a snapshot holds only one group's keys.
         if self._has_seen_groups and any(map(marks_part, read_items(incoming))):
             raise StorageError("the cluster now has groups, which cannot have an archive")
 
@@ -454,5 +463,7 @@ class Archiver:
             self._log_bytes_left = max(SNAPSHOT_LOG_BYTES, os.path.getsize(path))
 
         self._snapshot_index = meta.index
+        # Old files can go only up to a snapshot. With four snapshots in each period of --keep, the
+        # archive reaches back about a quarter further than it must.
         self._snapshot_at = time.monotonic() + min(self._keep_seconds / 4, SNAPSHOT_SECONDS_MAX)
         self._say(f"{path}: {shown(path, meta)}")

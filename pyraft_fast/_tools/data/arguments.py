@@ -1,9 +1,10 @@
 """Makes the arguments of calls to machines readable for `pyraft-fast log`, and hides secrets.
 
-A Python caller's records are logged in a binary form, which we show as JSON. They may hold values
-such as a `SecretStr`. `log` does not have the user's program, so it cannot look at the types. But
-each machine's catalog entry lists its secrets: a record's field by its name, and a parameter by its
-position, as in "desk.login 2". Fields whose names look secret are hidden too.
+A Python caller's objects, such as dataclasses, are logged as msgpack behind the prefix PREPARED. We
+show them as JSON. They may hold values such as a `SecretStr`. `log` does not have the user's
+program, so it cannot look at the types. But each machine's catalog entry lists its secrets: an
+object's field by its name, and a parameter by its position, as in "desk.login 2" for the second
+argument of `login`. Fields whose names look secret are hidden too.
 """
 
 from __future__ import annotations
@@ -47,7 +48,8 @@ class Arguments:
                 store = read_stores(start.path, lambda _: False)
                 entries += store.databases.enter(MACHINES).data.values()
 
-        # The fifth word of a migration's command may be a new catalog entry.
+        # These two system commands change the catalog, and may carry the new entry as JSON in their
+        # fifth word. Searching the bytes first saves decoding most of the log.
         for record in self._past.entries(0):
             for name in (MIGRATE, COMPUTED_STEP) if b'"secrets"' in record else ():
                 entries += [word for words in system_commands(record, name) for word in words[4:5]]
@@ -56,8 +58,8 @@ class Arguments:
         return {name for entry in found for name in entry.get("secrets", ())}
 
     def shown(self, words: list[Any]) -> list[Any]:
-        """Return a command's words with records as JSON, and with secrets replaced."""
-        name = unpinned(str(words[0]).lower())
+        """Return a command's words with objects as JSON, and with secrets replaced."""
+        name = unpinned(str(words[0]).lower())  # without a version such as "@2"
         if "." not in name:  # a call is named like "desk.login"
             return words
         return [
@@ -81,7 +83,10 @@ class Arguments:
         return word
 
     def _hidden(self, data: Any) -> Any:
-        """Copy decoded data without the values of secret fields, or our own GIVEN marker."""
+        """Copy decoded data without the values of secret fields.
+
+        The key GIVEN is left out too. Our encoder adds it to list the fields that a caller has set.
+        """
         if isinstance(data, dict):
             return {
                 key: REDACTED if part is not None and self._is_secret(key) else self._hidden(part)

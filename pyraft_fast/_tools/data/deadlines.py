@@ -1,7 +1,7 @@
 """Reads deadlines from a running server, as epoch milliseconds on that server's clock.
 
 A remaining time would not do: it is out of date when it reaches the cluster, and it differs in
-every round even if nobody has touched the key.
+every *round*, or pass of `import --follow` over the keys. An untouched key would look changed.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyraft_fast._tools.data.source import ImportSource
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import NoPerm, ReplyError
 
-NEVER: Final = 0
+NEVER: Final = 0  # the key has no deadline
 PERSISTENT, GONE = -1, -2  # replies of PTTL and PEXPIRETIME
 ATTEMPTS: Final = 5
 SKEW_MS_MAX: Final = 1000  # between source and cluster, before the user is warned

@@ -55,7 +55,9 @@ def count_contents(path: str) -> str:
     # fields, or a name such as "orders.items" for one of its dicts. Only dicts have items.
     counts: Counter[int | str] = Counter()
     title: int | str = 0
-    timers: set[str] = set()  # their titles, which the catalog has from level 10
+    # Timers are stored like dicts, but do not count as items. From level 10 on, the catalog (the
+    # store MACHINES) says which fields hold them. In older backups we cannot tell.
+    timers: set[str] = set()
     for key, code, value, _ in read_items(path):
         if code == DATABASE:
             title = key

@@ -9,10 +9,14 @@ A committed entry is not always applied. Every node skips it in two cases:
 
     entry 7    results A, base S    takes effect
     entry 8    results B, base S    skipped, since A has replaced the state S
-    entry 9    results C, base B    skipped, since B was
+    entry 9    results C, base B    skipped, since B never took effect
 
 The nodes decide with the data at hand, and we have only the log. So we leave out an entry only if
 the log shows that it was skipped. In doubt it is listed, and a write may then appear twice.
+
+`Sessions` gives each batch a verdict. It is FRESH if it has the next number, a DUPLICATE if its
+number was used, a GAP if an earlier batch is missing, and STALE if its session has been replaced or
+its node removed. A session is named by the `incarnation` and `start` in an entry's header.
 """
 
 from __future__ import annotations
@@ -59,9 +63,13 @@ class _EntryFilter:
     def __init__(self, history: History) -> None:
         self._history = history
         self._sessions = Sessions()
+        # Verdicts are reliable only if we have seen every entry since the first, or since a
+        # snapshot, whose header has the sessions.
         self._knows_sessions = history.first == 1
-        self._skipped_ids: set[bytes] = set()
-        self._recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)  # not found stale
+        self._skipped_ids: set[bytes] = set()  # of results that certainly had no effect
+        # The latest results that may have taken effect.
+        self._recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)
+        # The bases of those that we take to have been applied. No later results can build on them.
         self._replaced_states: deque[bytes] = deque(maxlen=RECENT_RESULTS_MAX)
 
     def accept(self, entry: timeline.TimedEntry) -> bool:
@@ -82,6 +90,7 @@ class _EntryFilter:
             verdict = self._sessions.judge_all(results[0].batches)
         else:
             verdict = self._sessions.judge(head.incarnation, head.start, head.batch)
+        # If a batch was run twice from the same state, we take the first results to have won.
         has_rival = verdict != FRESH and any(map(self._shares_base, results))
         if self._knows_sessions and (has_rival or verdict in (GAP, STALE)):
             self._mark_skipped(results)
@@ -93,6 +102,7 @@ class _EntryFilter:
             self._recent.append(result._replace(results=b""))
             self._skipped_ids.discard(result.id)
             # Large results come in parts, and only the data show whether all of them arrived.
+            # If not, the nodes skipped the entry, so its base may still be valid.
             if verdict == FRESH and self._knows_sessions and not result.parts:
                 self._replaced_states.append(result.base)
         return verdict == FRESH or not self._knows_sessions
@@ -110,7 +120,11 @@ class _EntryFilter:
             self._sessions.reject_removed(members.removed)
 
     def _is_stale(self, result: ResultHeader, head: Header) -> bool:
-        """Whether results fail those checks of `ResultApplier.is_valid` that need no data."""
+        """Whether the log alone shows that results were out of date.
+
+        Besides their base, results name the term and the span of time in which they hold, since an
+        item that the call saw may expire. The nodes' full check is `ResultApplier.is_valid`.
+        """
         is_timely = result.since_ms <= head.time_ms and not result.has_expired(head.time_ms)
         has_lost_base = result.base in self._skipped_ids or result.base in self._replaced_states
         return result.term != head.term or has_lost_base or not is_timely

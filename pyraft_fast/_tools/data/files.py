@@ -39,7 +39,8 @@ UNCHECKED: Final = bytes(CHECK_BYTES)  # written with `rdbchecksum no`
 CHECKED_VERSION: Final = b"REDIS0005"  # Redis 2.6 added the checksum
 AOF_BASE: Final = b"\xfa\x08aof-base\xc0\x01"  # the auxiliary field aof-base = 1
 HARMLESS_TAIL: Final = re.compile(rb"([0-9a-f]{40})?\s*")  # `redis-cli --rdb -` adds an end marker
-# These stores are of no use in another cluster.
+# A backup's stores for recognizing retried writes, for repairs and for stopped scripts. They are of
+# no use in another cluster, so we leave them out without telling the operator.
 BOOKKEEPING: Final = (SESSIONS, ANSWERS, HASHES, repairs.RECORD, repairs.SUSPENDED, STOPPED)
 Show = Callable[[str, int, int], None]
 Warn = Callable[[str], None]
@@ -58,7 +59,7 @@ def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
             top = read_top(path)
             if parts.is_aof or starts_as_text(top, aof.STARTS):
                 _copy_aof(files, target, show, warn)
-            elif top.startswith(NAMES):
+            elif top.startswith(NAMES):  # "REDIS" or "VALKEY"
                 _copy_rdb(first, path, target, show, warn)
             elif snapshot.MAGIC.encode() in top:
                 _copy_backup(path, target, show, warn)
@@ -130,11 +131,13 @@ def _verify_checksum(name: str, file: BinaryIO, end: int) -> None:
     while piece := file.read(min(MIB, end - file.tell())):
         check = crc64(piece, check)
     accepted = (UNCHECKED, check.to_bytes(CHECK_BYTES, "little"))
+    # Versions have a fixed width, so they compare as bytes. "VALKEY" sorts after all of Redis'.
     if head >= CHECKED_VERSION and file.read(CHECK_BYTES) not in accepted:
         raise DamagedFile(f"{name} is damaged or truncated: its checksum is wrong")
 
 
 def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: Warn) -> None:
+    """Replay an AOF and send its keys. `files` maps each part's name to its path, in order."""
     scratch = Scratch()
     for number, (name, path) in enumerate(files.items(), 1):
         size, scratch.database = os.path.getsize(path), 0
@@ -161,7 +164,8 @@ def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> Non
     meta = snapshot.verify_snapshot(path)
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
 
-    # A DATABASE item begins each store. A Redis database has a number, and other stores have names.
+    # The first pass lists the stores, the scripts, and the keys that are not strings, which a
+    # handler can create. `refuse_part` raises if the file has only one group's keys.
     stores: list[Any] = [0]
     scripts, renamed = [], []
     for item in refuse_part(path, snapshot.read_items(path)):
@@ -192,7 +196,9 @@ def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> Non
             client.command("SCRIPT", "LOAD", script)
     items = _counted(snapshot.read_items(path), meta.keys, show)
 
-    # A key such as 1 becomes "1", which the backup may have too. Only then do we read all names.
+    # A key such as 1 becomes "1", and is refused if the backup has that name too. We read all names
+    # only when that question comes up. `keeps_records` preserves the Python types inside a
+    # handler's values, which Redis' format would turn into text.
     all_keys = cache(partial(_read_keys, path))
     _send(rdb_entries(items, shift_ms, lambda *key: key in all_keys(), keeps_records=True), target)
 

@@ -3,6 +3,8 @@
 The source decides who does the copying: `rounds` for a running Redis, `files` for a file, and
 `_server.zookeeper.importer` for a ZooKeeper. A key that cannot be imported does not stop the rest.
 `ImportTarget` collects such *refusals*, and we list them at the end.
+
+A *round* is one pass over all keys of a running server. `--follow` repeats it until Ctrl-C.
 """
 
 from __future__ import annotations
@@ -186,7 +188,7 @@ def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: Progres
 
     examples = ", ".join(f"{key!r:.60}" for _, key in others.absent[:EXAMPLES_SHOWN])
     progress.warn(f"removing {len(others.absent):,} keys that the source lacks, such as {examples}")
-    if progress.is_watched:
+    if progress.is_watched:  # on a terminal, somebody can still object
         progress.print_line(f"To keep them, press Ctrl-C within {DELETE_DELAY_SECONDS} seconds.")
         time.sleep(DELETE_DELAY_SECONDS)
 
@@ -197,7 +199,10 @@ def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: Progres
 
 
 def _round(copier: Copier, progress: ProgressLine, follows: bool) -> tuple[RoundTotals, float]:
-    """Run one round and print its totals. Return them, and the seconds that it took."""
+    """Run one round and print its totals. Return them, and the seconds that it took.
+
+    Unless it `follows`, the totals are printed only on a terminal.
+    """
     began = time.monotonic()
     count = copier.round()
     seconds = time.monotonic() - began

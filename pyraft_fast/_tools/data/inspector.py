@@ -63,6 +63,7 @@ class Inspector:
         if reached >= last:
             return ""
 
+        # The gap ends just before the next file, or at `last` if there is none.
         following = (file.first - 1 for file in archive.entries if file.first > reached + 1)
         return damage or missing(reached, next(following, last))
 
@@ -81,7 +82,7 @@ class Inspector:
                     verify_snapshot(file.path, _YieldingDisk(self._meanwhile))
                 else:
                     self._meanwhile()
-                    deque(file.read(), 0)
+                    deque(file.read(), 0)  # reading verifies the records, and we keep none
             except StorageError as error:
                 self._verdicts[key] = str(error)
         return self._verdicts[key]

@@ -5,7 +5,8 @@ shows commands as clients sent them, without our wrappers and without secrets, a
 entries that the nodes skipped. It also reports gaps and damage, which makes it an archive's check.
 
 A logged command has a *target*: a number that names its database or its worker (a table of
-handlers), or marks it as one of the nodes' own *system* commands (`_commands.targets`).
+handlers), or marks it as one of the nodes' own *system* commands (`_commands.targets`). Target 0
+is database 0, -3 is database 3, and a positive one is a worker, unless it is SYSTEM_TARGET.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ from pyraft_fast._tools.data.effective import effective_entries
 
 WORDS_SHOWN: Final = 32
 CHARACTERS_SHOWN: Final = 128  # of one word
-ZOOKEEPER_HASH: Final = re.compile(r"(?<=:)[A-Za-z0-9+/]{27}=")  # in an identity or an ACL
+# ZooKeeper's identities and ACLs have the form "user:HASH", with a password's SHA-1 in base64.
+ZOOKEEPER_HASH: Final = re.compile(r"(?<=:)[A-Za-z0-9+/]{27}=")
 DESCRIPTION: Final = """\
 List the writes in a node's folder or an archive, with the index and time of their log
 entries. The node may be running. Users' passwords and the secrets of models are hidden.
@@ -73,7 +75,7 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
 def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:
     """Yield the commands that a client sent, with their targets, for one logged command.
 
-    A transaction is logged as one command that holds its writes. A write that may be retried is
+    A transaction is logged as [EXEC, watched keys, writes, ...]. A write that may be retried is
     wrapped in RAFT.ONCE.
     """
     if (target, words[0]) == (SYSTEM_TARGET, EXEC):
@@ -84,7 +86,7 @@ def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
             else:
                 yield from _unwrapped(0, write)
     elif target == SYSTEM_TARGET and words[0] in (COMPUTED, PART):
-        return  # the results of the calls to machines that follow
+        return  # these hold only results; the calls to machines follow as commands of their own
     elif is_wrapped(words):
         yield target, inner_command(words)
     else:
@@ -97,7 +99,7 @@ def _texts(target: int, words: list[Any], arguments: Arguments) -> list[str]:
         subject = [word for word in words[1:2] if isinstance(word, str)]
         return ["agree"] if words[0] in AGREEMENT_ENTRIES else [*words[0].split(), *subject]
     texts = without_secrets([_decoded(word) for word in arguments.shown(words)])
-    if texts[0].startswith("zookeeper.open"):
+    if texts[0].startswith("zookeeper.open"):  # a new session, with the hash of its password
         return [*texts[:2], REDACTED]
     if texts[0].startswith("zookeeper."):
         return [ZOOKEEPER_HASH.sub(REDACTED, text) for text in texts]

@@ -27,7 +27,7 @@ class Outages:
 
     def __init__(self, members: str, options: dict[str, Any], warn: Callable[[str], None]) -> None:
         self._members, self._options, self._warn = members, options, warn
-        self._down: dict[int, str] = {}
+        self._down: dict[int, str] = {}  # a message for each group that is down
         self._is_over = threading.Event()
 
     def __enter__(self) -> None:

@@ -10,6 +10,11 @@ A `Value` is a pair of a type and its *plain* form, which consists of Python's o
     sorted set    [member, score, member, score, ...]
     stream        [state, groups, block, block, ...], as in `_commands.state.stream_codes`
     record        a `Record`: a handler's value whose parts keep their Python types
+
+A stream's state begins with its last id, its highest deleted id, and the number of entries ever
+added. Each id takes two places: milliseconds and sequence number. Blocks hold the entries. Groups
+here are consumer groups: [name, last id, entries read, consumers, pending]. The last two are flat
+lists, with a name and a time for each consumer, and five numbers for each pending entry.
 """
 
 from __future__ import annotations
@@ -86,7 +91,10 @@ def pieces_of(key: str, value: Value) -> Iterator[list[Command]]:
 
 
 def lifetimes_of(key: str, value: Value) -> Iterator[list[Command]]:
-    """Yield the commands that give the fields of a hash their deadlines, a batch at a time."""
+    """Yield the commands that give the fields of a hash their deadlines, a batch at a time.
+
+    Only `ExpiringFields`, a kind of dict, and a `Record` can have such deadlines.
+    """
     ends_ms = value[1].ends_ms if isinstance(value[1], (ExpiringFields, Record)) else {}
     return _grouped(["HPEXPIREAT", key, str(end), "FIELDS", "1", f] for f, end in ends_ms.items())
 
@@ -119,7 +127,7 @@ def _grouped(
     words = nbytes = 0
     for row in rows:
         row_words = words_of(row)
-        size = sum(map(length_hint, row_words))
+        size = sum(map(length_hint, row_words))  # like `len`, but 0 for a number
         if piece and (
             words + len(row_words) > thresholds.import_piece_words or nbytes + size > PIECE_BYTES
         ):
@@ -140,6 +148,7 @@ def _stream_pieces(key: str, plain: list[Any]) -> Iterator[list[Command]]:
         ids = {entry[0] for block in blocks for entry in entries_of(block)}
         groups = [_move_to_claims(key, group, ids, claims) for group in groups]
 
+    # The state starts as zeros, since XADD accepts only ids above the stream's last one.
     yield [["RESTORE", key, 0, dump_value((STREAM, [[0] * len(state), groups]))]]
     entries = (entry for block in blocks for entry in entries_of(block))
     yield from _grouped(["XADD", key, shown_id(entry[0]), *entry[1:]] for entry in entries)
@@ -163,7 +172,7 @@ def _move_to_claims(key: str, group: list[Any], ids: set[int], claims: list[Comm
     kept = []
     for at in range(0, len(pending), 5):
         ms, sequence, consumer, time_ms, count = delivery = pending[at : at + 5]
-        if ms << 64 | sequence in ids:
+        if ms << 64 | sequence in ids:  # in memory, an id is one integer of 128 bits
             claim = ["XCLAIM", key, head[0], consumers[2 * consumer], "0", f"{ms}-{sequence}"]
             claim += ["TIME", str(time_ms), "RETRYCOUNT", str(count), "FORCE", "JUSTID"]
             claims.append(claim)

@@ -31,7 +31,8 @@ from pyraft_fast.errors import (
 
 # The default address: all nodes of `pyraft-fast dev`, since the user may have killed any of them.
 DEV_PORTS: Final = "5010,5020,5030"
-ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
+# Longer than a node waits for its cluster by default, so that we get its error and not a timeout.
+ANSWER_SECONDS: Final = 4.0
 ERRORS_BY_CODE: Final = {ClusterDown.code: ClusterDown, Loading.code: Loading}
 
 
@@ -45,7 +46,8 @@ def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddress
 def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:
     """If the listed nodes belong to several clusters, keep those that a new client would choose.
 
-    Nodes that do not answer are dropped too, unless none answers.
+    That is the cluster from which most nodes answer when we ask them all, in a *census*. Nodes that
+    do not answer are dropped too, unless none answers.
     """
     if len(named.members) == 1:
         return named

@@ -53,7 +53,7 @@ def plan(owned: Mapping[int, Slots], leaving: Collection[int]) -> list[Step]:
     As few slots as possible move. Three groups get 5462, 5461 and 5461 of the 16384 slots, and the
     larger share goes to the group that has the most already.
     """
-    left = dict(owned)
+    left = dict(owned)  # each group's slots after the steps so far
     staying = sorted(set(owned) - set(leaving), key=lambda group: (-len(owned[group]), group))
     share, extra = divmod(SLOTS, len(staying))
     wanted = {group: share + (at < extra) for at, group in enumerate(staying)}
@@ -62,6 +62,7 @@ def plan(owned: Mapping[int, Slots], leaving: Collection[int]) -> list[Step]:
     for target in staying:
         for source in sorted(owned):
             surplus = len(left[source]) - wanted.get(source, 0)
+            # Move as many as the source can spare and the target still needs, which may be none.
             if slots := left[source].highest(min(surplus, wanted[target] - len(left[target]))):
                 left[source] -= slots
                 left[target] |= slots
@@ -79,6 +80,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
         groups = stack.enter_context(cluster.bind(Client(args.address, **options))).groups()
         if not groups:
             raise ConfigError("this cluster has no groups; its nodes need --groups or --group")
+        # Group 0 (FIRST) keeps the directory of all groups, so it cannot leave.
         if FIRST in args.remove or not set(args.remove) <= set(groups):
             raise ConfigError(f"--remove takes one of the groups {groups[1:]}")
         clients = {
@@ -103,6 +105,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             done += len(step.slots)
         progress.clear()
 
+        # As in Redis Cluster, commands name a node. Here a node stands for its whole group.
         for group in () if args.dry_run else sorted(set(args.remove)):
             clients[FIRST].command("CLUSTER", "FORGET", _describe(clients[group])["leader_id"])
             out.write(f"group {group} has left the cluster. {STOPPING_ADVICE}\n")

@@ -25,7 +25,10 @@ from pyraft_fast.errors import CommandError, Moved, ReplyError
 
 PIPELINE_KEYS_MAX: Final = 500  # keys per pipeline
 PIPELINE_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
-RESENT_BYTES_MAX: Final = 4096  # larger values are not sent again just for a new deadline
+# If only the deadline of a larger value has changed, we send just that. It takes a round trip of
+# its own, so small values are simply sent again with the next batch.
+RESENT_BYTES_MAX: Final = 4096
+# Finds the name in a library's first line, as in "#!lua name=mylib".
 LIBRARY_NAME: Final = re.compile(rb"""#!.*?\sname=["']?(\w+)""", re.IGNORECASE)
 
 
@@ -78,10 +81,10 @@ class Copier:
         self._target = target
         self._on_progress = on_progress
         self._seen: dict[int, SentKeys] = {}  # by database
-        self._selected = 0
-        self._functions = b""
-        self._libraries: set[str] = set()  # their names
-        self._pipeline_keys = PIPELINE_KEYS_MAX // 10
+        self._selected = 0  # the database that the source's connection is in
+        self._functions = b""  # the source's last reply to FUNCTION DUMP
+        self._libraries: set[str] = set()  # the names of the libraries in it
+        self._pipeline_keys = PIPELINE_KEYS_MAX // 10  # start small, since values may be large
         self._sent = 0
 
     def round(self) -> RoundTotals:
@@ -125,9 +128,8 @@ class Copier:
                 self._target.send(database, ["DEL", key])
                 removed += 1
             elif not _is_elsewhere(answer):
-                now.record(
-                    key, before.checksums[key], before.deadlines.get(key, 0)
-                )  # ask again next time
+                # The key is back, or the source cannot say. Keep it, and ask again next round.
+                now.record(key, before.checksums[key], before.deadlines.get(key, 0))
                 if isinstance(answer, ReplyError):
                     self._target.refuse(database, key, f"the source answers {answer}")
         return removed
@@ -151,7 +153,8 @@ class Copier:
         for database, seen in self._seen.items():
             self._select(database)
             for keys in self._target.scan(database):
-                # A staging key belongs to another import that is running, and expires by itself.
+                # Another import may be building a large value under a temporary name with
+                # STAGING_SUFFIX. We leave such a key alone, since it is renamed or expires.
                 unseen = [k for k in keys if k not in seen.checksums and STAGING_SUFFIX not in k]
                 for key, answer in self._exist(unseen):
                     if answer == 0:
@@ -222,7 +225,8 @@ class Copier:
 
         body = payload[:-FOOTER_BYTES]
 
-        # Replace the footer, whose RDB version may be too new, with one of version 10.
+        # The footer has an RDB version, which may be too new for the cluster, and a checksum.
+        # `seal` adds a new one with version 10.
         sealed = seal([body])
         try:
             names = _library_names(sealed) if body else set()

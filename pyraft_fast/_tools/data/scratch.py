@@ -28,6 +28,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.worker.redis_worker import RedisWorker
 
 KEY_SECOND: Final = frozenset({"bitop", "xgroup"})  # the key follows a subcommand
+# These commands name no single key that could be blamed if they fail.
 KEYLESS: Final = frozenset(
     {"cluster", "eval", "evalsha", "function", "script", "sflush", "swapdb", "trimslots"}
 )
@@ -39,7 +40,9 @@ def _key_position(name: str) -> int:
 
 
 class Scratch:
-    """A private data set, which our own command handlers accept in place of a node.
+    """A private data set, on which the node's built-in commands run.
+
+    Commands take this object for their node, so it has the attributes that they expect of one.
 
     A key that cannot be imported holds a placeholder with the reason. The placeholder follows the
     key through RENAME, and disappears with DEL or SET, so only problems that last are reported. It
@@ -48,7 +51,7 @@ class Scratch:
 
     def __init__(self) -> None:
         self.store, self.command_gate = Store(), Gate()
-        self.store.agree(Agreement(level=LEVEL))
+        self.store.agree(Agreement(level=LEVEL))  # the newest behaviour of all commands
         self.store.databases.count = DATABASES_MAX
         self.random = SeededRandom(0)
         self.worker = RedisWorker()
@@ -66,6 +69,7 @@ class Scratch:
         # The store marks a deadline on the wall clock with a negative sign.
         deadline = -entry.end_ms if entry.end_ms else None
         if entry.trouble:
+            # `load_thawed` takes a Python object, and `load_item` a value in a snapshot's form.
             store.load_thawed(entry.name, TreeNode(reason=entry.trouble), deadline)
         else:
             store.load_item(entry.name, *frozen(entry.value), deadline)
@@ -99,7 +103,7 @@ class Scratch:
         if not spec.fits(len(words) - 1):
             raise arity_error(name)
 
-        node = inside(self, self.database)
+        node = inside(self, self.database)  # a view whose `store` is that database
         if spec.group == "hash" and node.store.data.kind(words[1]) is TreeNode:
             return  # a hash command would treat the placeholder as a hash
         if name not in TIMED:
@@ -146,6 +150,7 @@ class Scratch:
                 if entry.trouble:
                     entry = entry._replace(trouble=store.data[entry.name].get("reason", "a tree"))
                 elif (ttl_ms := store.deadlines.get(entry.name, 0)) > 0:
-                    # Old servers log some deadlines as durations, which count from the load.
+                    # Old servers log some deadlines as durations. With our clock at 0, a positive
+                    # deadline is that duration itself. It counts from the start of this import.
                     entry = entry._replace(end_ms=self._now_ms + ttl_ms)
             yield entry

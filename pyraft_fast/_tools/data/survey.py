@@ -19,7 +19,8 @@ from pyraft_fast.client._binding import ClusterBinding
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import NoAuth, RaftException, StorageError, WrongPass
 
-FUTURE_INDEX: Final = 2**62  # so that the answer has no entries
+# The reply to RAFT.ENTRIES begins with the cluster's id. With this index, it carries no entries.
+FUTURE_INDEX: Final = 2**62
 
 
 class Survey:
@@ -44,7 +45,7 @@ class Survey:
             return None
         except RaftException:
             return ""
-        return cluster if cluster.strip("0") else ""
+        return cluster if cluster.strip("0") else ""  # all zeros: the node knows no id yet
 
     def _ask_info(self, node: Address) -> str:
         """Return the id from INFO, or "". This works even if a node has not seen a leader yet."""
@@ -73,6 +74,7 @@ class Survey:
         unknown = [node for node, own in self._clusters.items() if not own]
         nodes = known + unknown
         if cluster:
+            # This tells the client which cluster is its own, so it need not choose by majority.
             client._cluster.binding = ClusterBinding(cluster)
         if nodes:
             client._cluster.current = nodes[0]

@@ -5,7 +5,11 @@ go in a pipelined batch, part of which a leader change may repeat. A large colle
 the nodes, so it is built in `pieces` under a temporary name, its *staging key*, and then renamed.
 
 Sizes are measured in bytes and in *words*, the strings and numbers in a value. The time that
-RESTORE takes depends on the latter.
+RESTORE takes depends on the latter. A `Value` is a pair of a type and its contents. The type RECORD
+is a handler's value whose parts keep their Python types, and it has a payload format of its own.
+
+`Batches` is a client with two ways to send. `command` runs one command exactly once, and raises its
+error. `batch` pipelines several, and returns their errors among the replies.
 """
 
 from __future__ import annotations
@@ -114,7 +118,7 @@ class ImportTarget:
     def put(self, database: int, key: str, end_ms: int, value: Value) -> None:
         """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none."""
         words = words_in(value)
-        is_indivisible = not counting_command(value)
+        is_indivisible = not counting_command(value)  # it is no collection
         if is_indivisible or words <= thresholds.imported_words_max:
             payload = dump_record(value[1]) if value[0] == RECORD else dump_value(value)
             if is_indivisible or len(payload) <= WHOLE_BYTES_MAX:
@@ -128,10 +132,11 @@ class ImportTarget:
         Strings and small values are passed on as they are. Others are decoded, because they may
         need splitting, or are in a format that older nodes cannot read.
         """
-        is_string = payload[0] == FORMS[STRING]
+        is_string = payload[0] == FORMS[STRING]  # the first byte is the RDB type
         if version_of(payload) not in VERSIONS:
             self.refuse(database, key, f"RDB version {version_of(payload)} is not supported")
         elif (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
+            # Without decoding, we assume a word for every two bytes. This only sizes the batch.
             estimated_words = 1 if is_string else len(payload) // 2
             self._restore(database, key, end_ms, payload, estimated_words)
         else:
@@ -251,7 +256,8 @@ def _build(client: Batches, key: str, value: Value) -> bool:
     """Send a value in pieces, and return whether all its elements arrived.
 
     A single command runs exactly once, but a leader change can repeat or reorder part of a batch.
-    XADD rejects both, so a repeat does no harm and a reordering shows in the length.
+    Only streams use batches here, and XADD rejects an id that is not above the last one. So a
+    repeat does no harm, and a reordering leaves the stream too short.
     """
     client.command("DEL", key)
     for number, commands in enumerate(pieces_of(key, value)):

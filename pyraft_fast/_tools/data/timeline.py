@@ -4,6 +4,9 @@ Operators name a moment by the wall clock, but entries are stamped with the log 
 goes back. The difference between the two is the *shift*. Agreement entries change it, and each
 snapshot's header has the shift of its time. `log` and `restore` both use this module, so a time
 that one prints means the same to the other. It also finds what they need to know about gaps.
+
+A `History` has the index of its `first` entry, its `snapshots` from oldest to newest, and their
+headers by index in `metas`. BEGINNING stands for the empty state before entry 1.
 """
 
 from __future__ import annotations
@@ -37,7 +40,8 @@ class TimedEntry(NamedTuple):
     wall_ms: int
     record: bytes
     gap: str
-    is_committed: bool  # a node records that only with its next write
+    # False means "not known": a node's files record a commit only with its next write.
+    is_committed: bool
 
 
 def open_history(folder: str, nid: str | None) -> History:
@@ -58,9 +62,9 @@ def walk(history: History, after: int) -> Iterator[TimedEntry]:
     `after` must be 0 or the index of a snapshot, since only there is the shift known.
     """
     agreement = Agreement()
-    if (
-        history.snapshots and history.first > 1
-    ):  # the best guess for entries before the first snapshot
+    if history.snapshots and history.first > 1:
+        # The log's beginning is gone. For entries before the first snapshot, that snapshot's
+        # agreement is the best guess.
         agreement = _agreement_of(history.metas[history.snapshots[0].index])
 
     last = after or history.first - 1
@@ -71,7 +75,8 @@ def walk(history: History, after: int) -> Iterator[TimedEntry]:
         if (meta := history.metas.get(head.index - 1)) is not None:
             agreement = _agreement_of(meta)
         for words in system_commands(record, AGREE):
-            # A proposal has no effect if it was made before the current agreement.
+            # The words are [AGREE, index of the agreement to replace, new agreement]. The nodes
+            # ignore the command if another agreement has come in between.
             if words[1] >= agreement.index:
                 agreement = read_agreement(words[2])._replace(index=head.index)
 

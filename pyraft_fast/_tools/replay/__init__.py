@@ -11,6 +11,20 @@ to run the user's own code on stored data:
 A *machine* is a user's class with replicated fields. The log holds the results of its writes, so a
 replay stores those, and runs none of its methods.
 
+More terms
+----------
+- A log *entry* holds one or more commands, and its encoded bytes are its *record*. The *applier* is
+  the part of a node that runs them. A command's *target* is a number that selects its database or
+  its table of handlers, or marks it as one of the nodes' own *system* commands.
+- A *store* is a Redis database, or a named one with a machine's data: "orders.items" for one of its
+  dicts, and "orders" for its other fields. A *deadline* is the time at which a key expires.
+- A snapshot holds *items*: (key, type code, plain form, deadline). The *plain form* is the value in
+  types that msgpack knows. `freeze` makes it, and `thaw` turns it back.
+- A *digest* is a hash of a command's changes. An entry's *outcome* is the digest of what its
+  handlers and scripts did. Nodes record outcomes beside the log.
+- A *repair* is an entry at which nodes whose data differed took another node's snapshot.
+- A `nid` is a node's id. Its *incarnation* is a random number, drawn when it created its files.
+
 Two processes
 -------------
 A program is a script that registers its handlers and starts a node. The tool forks, and the child
@@ -45,4 +59,5 @@ In both:
 
 A command's *words* are its name and arguments. A *key* in this package is the bare key in database
 0, and otherwise a pair: (3, "tea") in database 3, or ("orders.items", "a") in a machine's store.
+The pipe carries msgpack, which turns such a pair into a list, and `hashable` turns it back.
 """

@@ -1,4 +1,4 @@
-"""Chooses which runs of the log to compare, and collects the differences.
+"""Chooses which replays of the log to compare, and collects the differences.
 
 Only two things record what the log originally did: later snapshots, and the original program. So
 there are two methods. One replays from an older state to the newest snapshot and compares the data.
@@ -7,6 +7,9 @@ The other replays through both programs and compares each command's reply and ch
 A log may have millions of commands, so a first pass compares only checksums. If any differ, a
 second pass in fresh processes replays the log again, and collects the values for a few examples.
 A *run* is one execution of a command. Runs are numbered in log order, alike in both passes.
+
+The query "trace" takes the numbers of runs and a list of keys. It returns the details of those
+runs, and the last writer of each key. "state" returns a checksum for every key.
 """
 
 from __future__ import annotations
@@ -36,11 +39,12 @@ from pyraft_fast.errors import ConfigError
 
 EXAMPLES: Final = 3  # per command name
 KEYS_MAX: Final = 10_000  # differing keys that are traced
-NUMBERS_PER_RUN: Final = 3  # per command; see `tracer.Checksums`
+NUMBERS_PER_RUN: Final = 3  # of 8 bytes each, for the command's name, reply and changes
 COPY_ADVICE: Final = (
     "copy the folder of a node while it runs, and replay that: it has the commands since the "
     "newest snapshot"
 )
+# Fetches the encoded value and the deadline of each of some keys.
 Values: TypeAlias = Callable[[list[Any]], list[Held]]
 
 
@@ -90,7 +94,7 @@ class Verdict:
     commands: dict[str, CommandDifferences] = field(default_factory=dict)  # with a different effect
     # Final differences, by last writer.
     keys: dict[str, CommandDifferences] = field(default_factory=dict)
-    keys_total: int = 0
+    keys_total: int = 0  # how many keys differ in the end, including those beyond KEYS_MAX
 
     @property
     def differs(self) -> bool:
@@ -177,7 +181,7 @@ def with_program(history: NodeHistory, before: str, after: str) -> Verdict:
         new_runs, new_writers = new.value()
         plain = new.plain_bytes()
 
-        names = list(counts)
+        names = list(counts)  # in the order of their numbers
         for name_number, run in runs.items():
             name = names[name_number]
             examples = [_example(old_runs[at], new_runs[at], plain) for at in run.numbers]
@@ -198,7 +202,7 @@ def _check_ran(verdict: Verdict) -> None:
     """Raise ConfigError if there was nothing to replay."""
     if verdict.summary["commands"]:
         return
-    if verdict.summary["goes_on"]:
+    if verdict.summary["goes_on"]:  # the log has entries after the snapshot
         raise ConfigError(
             "the newest snapshot is older than all commands in the log: compare with the original "
             "program (--before), or have the node write a snapshot (RAFT SNAPSHOT)"
@@ -251,7 +255,12 @@ def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int
 
 
 def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
-    """Compare one run of a command in both programs. The arguments are values of `Trace.seen`."""
+    """Compare one run of a command in both programs.
+
+    Each side is [index, command line, reply, touched keys], and each of those keys is [key, whether
+    it changed, (value, deadline)]. `plain` lists the fields of machines whose bytes are not
+    msgpack.
+    """
     index, command, answer, held = before
     _, _, answer_now, held_now = after
     changes = [*answers_apart(answer, answer_now)]

@@ -28,7 +28,7 @@ from pyraft_fast._storage.dump import one_line, shown_word
 from pyraft_fast._storage.snapshot import read_items
 from pyraft_fast.errors import CommandError, RaftException
 
-PACKED_BYTES_MAX: Final = 4 << 20  # larger values are compared by their repr
+PACKED_BYTES_MAX: Final = 4 << 20  # larger values travel as a shortened repr
 TEXT_MAX: Final = 80  # longer strings are shown from the first difference
 SHUFFLED_MAX: Final = 20  # lists up to this length are shown whole if only the order differs
 TEXT: Final = -1  # an extra type code, for display text
@@ -59,7 +59,7 @@ class _Description(str):
 
 NOTHING: Final = _Description("nothing")
 UNCHANGED: Final = packb([TEXT, "not changed"])
-THERE: Final = _Description("there")
+THERE: Final = _Description("there")  # shown for a member that a set has
 
 
 def command_line(words: list[Any]) -> str:
@@ -107,7 +107,10 @@ def shown_key(key: Any) -> str:
 
 
 def is_packed(key: Any, plain_bytes: PlainBytes) -> bool:
-    """Whether the bytes under this key are a machine's value, encoded as msgpack."""
+    """Whether the bytes under this key are a machine's value, encoded as msgpack.
+
+    This is a second layer, inside the packing that every value gets for the pipe.
+    """
     if name_of(key) is key or not isinstance(key[0], str):
         return False
     return (key[0], "") not in plain_bytes and key not in plain_bytes
@@ -115,6 +118,7 @@ def is_packed(key: Any, plain_bytes: PlainBytes) -> bool:
 
 def held_by(store: Store, key: Any) -> Held:
     """The value and deadline of a key, or of (number, key) in another database."""
+    # A pair may also be a handler's own key in this store, so we look here first.
     if key not in store.data and name_of(key) is not key:
         return held_by(store.databases.enter(key[0]), name_of(key))
     value = pack_value(store.data[key]) if key in store.data else packb([ABSENT, None])
@@ -156,6 +160,7 @@ def _time(deadline_ms: int | None) -> str:
     if deadline_ms is None:
         return "none"
     try:
+        # The sign only says which clock a deadline is on: it is negative for the wall clock.
         moment = datetime.fromtimestamp(abs(deadline_ms) / 1000, timezone.utc)
     except (OverflowError, ValueError, OSError):
         return f"{deadline_ms} ms"

@@ -8,9 +8,18 @@ For handlers, we compare the versions that the cluster has *agreed* on in its lo
 the new program *offers*. For machines, the terms are those of `machines._versions`:
 
     lineage   all versions of one machine that the program has
-    release   one of these versions; `lineage.newest` is the one to be deployed
+    release   one of these versions; `lineage.newest` is the one to be deployed. The data are at
+              `lineage.version` (0 if there are none), and migrate to `lineage.next`, if any
+    shape     the declarations of a release's class. Its `steps` convert fields from the version
+              before, and its `drops` name the data to delete
+    table     a field that is a dict, whose *items* are stored one by one
+    path      a field, or a field inside its values, as in "users[].phone"
+    form      the codec of a field's values: `fetch` decodes one, and `keep` encodes it
+    timer     a call that a machine has scheduled, and keeps in a field
     entry     the cluster's record of the machine in its *catalog*: version, schema, removed fields
     to fill   to store a new field's default in the items that were written without it
+
+The *level* is the version of pyraft-fast's own behaviour on which the cluster has agreed.
 """
 
 from __future__ import annotations
@@ -40,7 +49,8 @@ class HandlerRollout(NamedTuple):
     """Facts about a rollout that the backup lacks. The mappings have a handler's name as key.
 
     `running` and `planned` describe the definitions that each handler uses, in the cluster's
-    program and in the new one. With them, a message can name the function that was edited.
+    program and in the new one, as checksums by name. With them, a message can name the function
+    that was edited.
     """
 
     is_single_node: bool = False
@@ -55,7 +65,10 @@ class HandlerRollout(NamedTuple):
         return cls(len(report["nodes"]) == 1, running, planned, stated)
 
     def can_fall_back(self, name: str, offer: Sequence[HandlerVersion]) -> bool:
-        """Whether the nodes still have an offered version in `earlier`, as in a rollback."""
+        """Whether all running nodes also have one of the offered versions.
+
+        In a rollback from version 2 to 1, they do if they declare `@version(2, earlier={1: ...})`.
+        """
         return any(handler.version in self.stated_versions.get(name, ()) for handler in offer)
 
 
@@ -75,7 +88,8 @@ def forecast(
         changes.append(f"{name} is not in this program; its data stay")
 
     # Migrating overwrites the catalog, so all comparisons with the running release come first.
-    # The questions concern fields that the program removes and adds without saying what it means.
+    # A *question* arises if the program removes one field and adds another, without saying whether
+    # that is a rename.
     questions = machines.questions()
     failures: list[str] = []
     for lineage in machines.in_order():
@@ -111,7 +125,7 @@ def _migrate(
     """
     is_filling = False
     for words in machines.local_entries(lineage):
-        step = words[3]
+        step = words[3]  # the words are [command, machine, version, step, ...]
         if step in ("switched", "replace"):  # either puts the next version into effect
             _raise_level(store)
             changes += _migration(lineage)
@@ -165,6 +179,8 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
     removals += [
         f"renames {renaming} in {name}.{field}"
         for field, old in entry.labels.items()
+        # Labels record what stored enum values and names mean. We do not compare them for a field
+        # that a new version converts.
         if field not in release.shape.steps or fields
         for renaming in renamings(old, release.labels.get(field, {}))
     ]
@@ -178,9 +194,14 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
 
 
 def _unfilled(lineage: Lineage) -> Iterator[str]:
-    """Warn of each field whose old items the running release has not finished filling."""
+    """Warn of each field whose old items the running release has not finished filling.
+
+    `entry.complete` lists the fields in which all defaults are known to be stored.
+    """
     entry = lineage.entry
     for name in sorted(entry.schema.keys() & {*lineage.newest.with_defaults} - {*entry.complete}):
+        # In a schema, the name of a field with a default ends in "?" (OPTIONAL). Searching the repr
+        # finds one at any depth. Without one, or without data, there is nothing to fill.
         if f"{OPTIONAL}':" in repr(entry.schema[name]) and lineage.holds(name, entry.schema):
             yield (
                 f"{lineage.name}.{name} is still being filled with the running release's defaults. "
@@ -198,7 +219,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
     for field, form in release.shape.value_forms.items():
         view, problems = release.part_of(field), []
         names = [*dict.keys(view.data)] if field in release.tables else [field]
-        for name in () if form.is_simple else names:
+        for name in () if form.is_simple else names:  # simple values are stored as they are
             try:
                 if (stored := view.raw(name)) is not None:
                     value = form.fetch(stored, notes := noting())
@@ -210,8 +231,10 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
             except Exception as error:
                 problems.append(f"{name!r:.100}: {error}")
 
+        # A table has `spellings` if equal keys can be stored under different names, like the
+        # Decimals 10.5 and 10.50. Such keys share one canonical name.
         if field in release.tables and (table := release.tables[field]).spellings is not None:
-            with suppress(TypeError, ValueError):  # such as a NaN of an earlier release
+            with suppress(TypeError, ValueError):  # an old key may be invalid now, like NaN
                 keys = Counter(table.names.canonical(table.key_of(name)) for name in names)
                 problems += [f"{key:.100}: several keys equal it" for key in keys if keys[key] > 1]
 
@@ -226,6 +249,7 @@ def _duplicates(lineage: Lineage) -> Iterator[str]:
     """Warn of each unique index that the stored items violate already."""
     machine, transaction = lineage.newest.machine, lineage.transaction
     for name in (name for name, index in lineage.newest.shape.indexes.items() if index.unique):
+        # An index can be read only inside a command. The flags begin a write that may not block.
         transaction.begin(name, True, False)
         try:
             pairs = [*vars(machine)[name]._order.duplicates()]
@@ -249,10 +273,11 @@ def _handlers(
         if name not in offers:
             changes.append(f"{name} is removed")
         elif machines.machine_of(name):
-            continue
+            continue  # only one node runs a machine's write, so nodes need not have the same code
         elif handler is None:
             changes.append(f"{name} is new, and can be called once all nodes have it")
         elif not isinstance(handler, HandlerVersion):
+            # In place of a version, the agreement names the nodes that lack the handler's code.
             warnings.append(f"{name} is refused already, until all nodes have the same code for it")
         elif not (can(offers[name], handler) or rollout.can_fall_back(name, offers[name])):
             difference, remedy = _explain(name, handler, offers[name][0], rollout)

@@ -144,6 +144,7 @@ class NodeHistory(History):
 
         incarnation = self._segments[-1].head.identity.incarnation
         self._outcomes = OutcomeFiles(os.path.abspath(folder), self.nid, incarnation)
+        # If the user has picked single files, later ones may be left out on purpose.
         self._has_lost_end = folder in files and self._lacks_newest(folder, file_names)
         for name in reversed(names.snapshots(file_names, self.nid)):
             try:
@@ -153,6 +154,7 @@ class NodeHistory(History):
 
         first = next(self.entries(0), None)
         self.first = 0 if first is None else header(first).index
+        # Without a snapshot, the members come from the configuration entry that begins the log.
         if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
             self.members = read_members(first[HEADER_SIZE:])
 
@@ -161,7 +163,11 @@ class NodeHistory(History):
             return read_file(self.disk, segment.path, segment.head.size_bytes)
 
     def _lacks_newest(self, folder: str, file_names: list[str]) -> bool:
-        """Whether the log once went on after its last readable file."""
+        """Whether the log once went on after its last readable file.
+
+        A small file beside the log, the *manifest*, names the newest segment and how far it is
+        synced.
+        """
         last, listed = self._segments[-1], names.segments(file_names, self.nid)
         if not has_lost_end(folder, last.head):
             return False
@@ -204,8 +210,8 @@ class NodeHistory(History):
     def outcomes(self, after: int, last: int) -> Iterator[OutcomeRecord]:
         """Yield the outcomes after index `after`, sorted by index.
 
-        An entry has two records if a restart has accepted another outcome for it. The sort is
-        stable, so the newer record comes last, and wins.
+        An entry has two if the node has replayed it with another result, under --accept-changes.
+        The sort is stable, so the newer outcome comes last, and wins.
         """
         with contextlib.suppress(OSError):  # the entries then count as unchecked
             yield from sorted(self._outcomes.read(after), key=lambda record: record.index)
@@ -213,7 +219,8 @@ class NodeHistory(History):
     def _write_groups(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
         """The log's groups in the order they were written, as (commit index, [(index, record)]).
 
-        An empty record means that the log was reset, or that it goes on after a damaged file.
+        An empty record means that the log starts afresh after a snapshot, or goes on after a
+        damaged file. Either way, the uncommitted entries before it cannot be trusted.
         """
         self.read_error, sequence = "", self._segments[0].head.sequence
         for segment in self._segments:
@@ -235,6 +242,8 @@ class NodeHistory(History):
         """Yield one segment's write groups. Sets `read_error` if it cannot be read to its end."""
         data = self._newest if segment is self._segments[-1] else self._read(segment)
         size, offset = len(data), segment.begin
+        # A segment is created at its full size, filled with zeros. Padding one that was cut off
+        # lets us read the groups that it still has.
         data = data.ljust(segment.head.size_bytes, b"\0")
         while isinstance(group := parse_group(data, segment.head, offset), WriteGroup):
             records = [
@@ -252,6 +261,8 @@ class NodeHistory(History):
                 "That is normal in a copy of a running node; otherwise the file is damaged"
             )
         elif group is not None:
+            # None is the clean end. A broken group is `blank` if it has zeros where data must be,
+            # which indicates an interrupted write.
             self.read_error = (
                 f"{segment.path} is incomplete from offset {offset} on, which is normal after a "
                 f"crash or in a copy of a running node: {group.reason}"

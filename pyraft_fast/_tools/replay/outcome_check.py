@@ -15,9 +15,14 @@ from pyraft_fast._storage.outcomes import OutcomeRecord, RecordedOutcomes
 
 
 class ReplayCheck:
-    """An `OutcomeCheck` that collects its findings. `records` must be sorted by index."""
+    """Collects the differences. The applier calls it in place of a node's own check.
 
-    recorded_index = sys.maxsize  # so the applier reports every entry
+    `outcome` always has the digests of the entry that was just applied. `records` are the recorded
+    outcomes, and must be sorted by index.
+    """
+
+    # The last entry with a recorded outcome. With this value, the applier has us check every entry.
+    recorded_index = sys.maxsize
 
     def __init__(self, outcome: Outcome, records: Iterator[OutcomeRecord]) -> None:
         self._outcome = outcome
@@ -39,6 +44,7 @@ class ReplayCheck:
             self._recorded.add(record)
             self._read_index = record.index
 
+        # One digest covers the commands of machines, and one all others. Each is 0 if none ran.
         replayed = self._outcome.machines, self._outcome.keys
         recorded = self._recorded.take(index, term, has_outcome=any(replayed))
         if recorded is None:

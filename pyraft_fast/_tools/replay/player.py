@@ -43,8 +43,8 @@ from pyraft_fast.node import RaftNode
 
 READY: Final = b"ready"  # the program has reached the start of its node
 END: Final = b""  # follows the last block
-# An incarnation that no entry has, so that none is taken for the player's own. 0 would not do,
-# because a leader logs entries without a session under it.
+# An entry names the incarnation of the node whose clients wait for its replies. The player has no
+# clients, so it takes one that no entry has. 0 would not do, since it marks entries of no node.
 NO_NODE: Final = 2**64 - 1
 
 
@@ -83,6 +83,8 @@ class _ReplayApplier(Applier):
             running_digest,
         )
         self.incarnation = NO_NODE
+        # This tracks the handlers' versions. `used` has those that the log has called, `accepted`
+        # those for which other code runs here, and `mine.offers` those that the program has.
         self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()
         self.system_command_count = 0  # internal commands in the log
@@ -110,7 +112,10 @@ class _ReplayApplier(Applier):
         ]
 
     def find_command(self, target: int, words: Any) -> Any:
-        """Look up a command as a node does, with a stand-in for unknown commands."""
+        """Look up a command as a node does, with a stand-in for unknown commands.
+
+        The stand-in takes any number of words, counts the command as missing, and fails.
+        """
         if target == SYSTEM_TARGET:
             self.system_command_count += 1
             try:
@@ -129,6 +134,7 @@ class _ReplayApplier(Applier):
                 UNLIMITED,
                 self._dispatch_table.failures,
             )
+            # A tracer must see this run too, or two programs would number their runs differently.
             return self._running_digest.digested(command) if self._digesting else command
 
     def _refuse_missing(self, node: Any, words: Any) -> NoReturn:
@@ -138,9 +144,12 @@ class _ReplayApplier(Applier):
 
 
 class Player(Engine):
-    """Replaces the engine of the program's node. `history` and `pipe` must be set first."""
+    """Replaces the engine of the program's node. `history` and `pipe` must be set first.
 
-    uses_folder = False
+    An `Engine` starts and runs a node. `_host` is the program's `RaftNode`.
+    """
+
+    uses_folder = False  # the node neither locks a folder nor is shared with other processes
     history: History
     pipe: Connection
     _host: RaftNode
@@ -228,7 +237,7 @@ class Player(Engine):
         applier = self._set_up(running_digest)
         path, index = start
         if path:
-            for _ in applier.load(path):
+            for _ in applier.load(path):  # it loads in steps, so that a node can serve in between
                 continue
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
@@ -261,7 +270,7 @@ class Player(Engine):
             "differing_index": check.differing_index,
             "unchecked_count": check.unchecked_count,
             "repairs": repairs,
-            "has_results": bool(applier.results.state_id),
+            "has_results": bool(applier.results.state_id),  # empty until results are stored
             "goes_on": goes_on,
             "read_error": gap or self.history.read_error,
         }
@@ -278,6 +287,7 @@ class Player(Engine):
         service.shard.versions.refresh()
         applier = _ReplayApplier(service, running_digest)
         self._applier = service.shard.applier = applier
+        # Make this the engine's serving thread, in which handlers expect to run.
         self._service, self._ident = service, threading.get_ident()
         return applier
 

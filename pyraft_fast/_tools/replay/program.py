@@ -39,7 +39,7 @@ LINES_SHOWN: Final = 12
 OUTPUT_BYTES_SHOWN: Final = 4096
 FLAGS_HINT: Final = " (flags of its own go into the same quotes: --program 'my_node.py --every 5')"
 OURS: Final = (__file__, runpy.run_path.__code__.co_filename)  # left out of tracebacks
-IMPORT_PATH: Final = re.compile(r"[\w.]+:[\w.]+")
+IMPORT_PATH: Final = re.compile(r"[\w.]+:[\w.]+")  # as in shop.state:node
 # The modules in which a package without a `__main__` usually has its node.
 NODE_MODULES: Final = ("app", "main", "asgi", "wsgi")
 WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
@@ -85,7 +85,7 @@ class ReplayProgram:
                 raise ConfigError(
                     f"{self.name} has not started a node within {START_SECONDS:.0f} s{self._tail()}"
                 )
-            self.receive()
+            self.receive()  # the player's READY
             self._is_ready = True
         except BaseException:
             self._end()
@@ -220,6 +220,7 @@ def _run_program(words: list[str], identity: list[str]) -> list[object]:
     sys.path.insert(0, folder)
 
     # A program takes its node's flags from the command line, or from an environment variable.
+    # `raft._flags_in` reads that variable, so we replace it to give our flags either way.
     sys.argv = [name, *identity, *own_flags]
     vars(raft)["_flags_in"] = lambda variable: identity
 
@@ -247,7 +248,7 @@ def _run_child(words: list[str], identity: list[str], output: str) -> NoReturn:
         vars(node)["Engine"] = Player
         for found in _run_program(words, identity):
             if isinstance(found, node.RaftNode):
-                found.is_shared = False
+                found.is_shared = False  # do not look for a node that another worker has started
                 found.start()
         status = 0
     except SystemExit as error:

@@ -2,6 +2,10 @@
 
 The report has a summary, examples for each command name, and a list of what was not compared. That
 list keeps "Nothing differs" from promising more than the files could show.
+
+`verdict.before` names the original program, or is "" if the data were compared with a snapshot.
+`verdict.commands` has the commands whose effect differs, and `verdict.keys` the keys that differ in
+the end. Both are grouped by command name; for a key, that is the command that wrote it last.
 """
 
 from __future__ import annotations
@@ -107,12 +111,13 @@ def _rows(
         yield ""
         yield title(name, row)
         for example in row.examples:
-            if example.index:
+            if example.index:  # 0 if no command is known to have written the key
                 yield f"  entry {example.index}: {example.command}"
             for what, old, new in example.changes:
                 yield f"    {what}: {old} -> {new}"
 
-            # The first pass found a difference here, but the second did not.
+            # The log is replayed once to find differences, and again to collect examples. If the
+            # second replay shows none here, the handler is not deterministic.
             if not example.changes:
                 yield f"    {BREAKS_RULES}"
     if len(ordered) > NAMES_SHOWN:

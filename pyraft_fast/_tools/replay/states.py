@@ -24,7 +24,7 @@ KeyChecksum: TypeAlias = tuple[Any, int]  # a key and its checksum
 
 
 def checksum_of(data: bytes) -> int:
-    """A checksum of these bytes."""
+    """Return the length and the 32-bit CRC in one number, so that both must match."""
     return len(data) << 32 | crc32c(data)
 
 
@@ -34,7 +34,7 @@ def store_checksums(store: Store) -> Iterator[KeyChecksum]:
     for key, value in items.data.items():
         try:
             code, plain = items.freeze(key, value)
-        except CommandError as error:  # no snapshot could hold it
+        except CommandError as error:  # no snapshot could hold it, so use a code that none has
             code, plain = -1, str(error)
         yield key, checksum_of(packb([code, plain, items.deadlines.get(key)]))
     for key, code, plain, deadline_ms in by_database(items.rest()):
@@ -51,7 +51,7 @@ def blocks(checksums: Iterable[KeyChecksum], keys: int = BLOCK_KEYS) -> Iterator
     """Pack keys and checksums into blocks that can be sent and compared without unpacking."""
     block: list[Any] = []
     for checksum in checksums:
-        block += checksum
+        block += checksum  # the list is flat: key, checksum, key, checksum, ...
         if len(block) >= 2 * keys:
             yield packb(block)
             block = []

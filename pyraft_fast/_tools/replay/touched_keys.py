@@ -69,6 +69,8 @@ class KeyRecorder:
         total = own.tracker.digest.end(name, own.data, own.deadlines)
         for store in self._others:
             change = store.tracker.digest.end("", store.data, store.deadlines)
+            # Untouched databases must not count, since the other side of a comparison may lack
+            # them. `mix` combines two hashes.
             if change != UNCHANGED:
                 total = mix(total, mix(digest(store.number), change))
         for store in self._created_stores():
@@ -78,7 +80,9 @@ class KeyRecorder:
     def keys(self) -> tuple[Keys, Keys] | None:
         """Finish tracking. Return the changed keys in order, and those that were only *fetched*.
 
-        A fetched key holds a container that the command got, and whose digest has not changed.
+        A fetched key holds a list, dict or the like that the command has looked up, and so could
+        have changed in place, but whose digest is still the same.
+
         Returns None if the command cleared a database, or touched more keys than can be tracked.
         """
         changed: Keys = []
@@ -95,7 +99,7 @@ class KeyRecorder:
             fetched += ((number, key) for key in touched[1]) if number else touched[1]
         for store in self._created_stores():
             changed += ((store.number, key) for key in store.data)
-            # Apply the tracker's limit here too. The node that we are compared with may have had
-            # this database already, and both must give the same answer.
+            # A tracker gives up beyond this many keys. The other side of a comparison may have had
+            # this database already, and so a tracker for it. Both must give the same answer.
             is_known = is_known and len(store.data) <= thresholds.digested_keys_max
         return (changed, fetched) if is_known else None

@@ -22,9 +22,9 @@ from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 
-BLOCK_NUMBERS: Final = 3 * 4096
+BLOCK_NUMBERS: Final = 3 * 4096  # three numbers for each of 4096 commands
 RESP3: Final = 3  # the protocol version that tells most types apart
-NOBODY: Final = ("", 0, "")
+NOBODY: Final = ("", 0, "")  # the name, index and command line of an unknown writer
 Function: TypeAlias = Callable[[Any, list[Any]], Any]
 
 
@@ -39,20 +39,23 @@ class Tracer(RunningDigest):
     """A stand-in for the running digest, which lets `observer` wrap every command."""
 
     def __init__(self, store: Store, observer: CommandObserver) -> None:
-        super().__init__(ALL, store)
+        super().__init__(ALL, store)  # every entry, and not just a sample
         self._observer = observer
 
     def begin(self) -> None:
-        """An entry is about to apply."""
+        """Do nothing before an entry, since the observer tracks each command by itself."""
 
     def digested(self, command: BoundCommand) -> Any:
-        """The command to run in place of `command`."""
+        """The command to run in place of `command`.
+
+        It accepts any number of words, and passes them on to `command`.
+        """
         return BoundCommand(
             command.name, self._observer.watch(command), 1, UNLIMITED, command.failures
         )
 
     def end(self, index: int) -> None:
-        """The entry is applied."""
+        """Discard the applied entry's outcome, so that the next one starts afresh."""
         self._store.outcome.take()
 
 
@@ -116,9 +119,9 @@ class Trace:
         self._number = -1
 
         # The three kinds of evidence for `writers`. A command is [name, index, command line].
-        self._wrote: dict[Any, list[Any]] = {}
-        self._named: dict[Any, list[Any]] = {}
-        self._wrote_all: list[Any] = []
+        self._wrote: dict[Any, list[Any]] = {}  # the last to change each key
+        self._named: dict[Any, list[Any]] = {}  # the last to mention it, in any database
+        self._wrote_all: list[Any] = []  # the last whose keys could not be tracked
 
     def watch(self, command: BoundCommand) -> Function:
         """Wrap a command so that its runs are traced."""
@@ -135,7 +138,11 @@ class Trace:
     def _ran(
         self, name: str, words: list[Any], answer: Any, touched: tuple[list[Any], list[Any]] | None
     ) -> None:
-        """Record a command that has just run. `touched` is the result of `KeyRecorder.keys`."""
+        """Record a command that has just run.
+
+        `touched` has the keys that it changed, and those whose containers it only looked up. It is
+        None if the command cleared a database, or touched too many keys to track.
+        """
         self._number += 1
         index = self._store.version
         changed, fetched = touched or ([], [])
