@@ -26,6 +26,9 @@ from pyraft_fast._native._raw_text cimport RAW_BYTES_MIN, long_word
 
 from pyraft_fast._native._entry import packb, unpackb
 
+cdef enum:
+    ID_CHARS_MAX = 41  # two numbers of 20 digits, and a hyphen
+
 cdef struct Id:
     uint64_t ms
     uint64_t sequence
@@ -50,7 +53,21 @@ cdef inline bint is_lower(Id one, Id other) noexcept:
 def shown_id(entry_id, /):
     """Return an id as clients see it, such as "1700000000000-3"."""
     cdef Id halves = split_id(entry_id)
-    return f"{halves.ms}-{halves.sequence}"
+    cdef char text[ID_CHARS_MAX]
+    cdef char* end = text + <int> ID_CHARS_MAX
+    cdef char* start = prepend_digits(end, halves.sequence) - 1
+    start[0] = b"-"
+    start = prepend_digits(start, halves.ms)
+    return word_text(start, end - start)
+
+
+cdef inline char* prepend_digits(char* start, uint64_t number) noexcept:
+    while True:
+        start -= 1
+        start[0] = c"0" + number % 10
+        number //= 10
+        if number == 0:
+            return start
 
 
 include "_streams_block.pxi"
@@ -128,7 +145,7 @@ cdef class StreamEntries:
     def append(self, entry_id, list words not None, bint starts_block, /):
         """Add an entry, whose id must be higher than all others."""
         cdef Id halves = split_id(entry_id)
-        cdef bytes encoded = packb([halves.ms, halves.sequence, len(words), *words])
+        cdef bytes encoded = packb([halves.ms, halves.sequence, len(words)] + words)
         if starts_block:
             self.blocks.append(EntryBlock(encoded))
         else:

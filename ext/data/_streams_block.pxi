@@ -17,6 +17,7 @@ cdef extern from "word_text.h":
 
 cdef enum:
     HEAD_VALUES = 3  # before an entry's words
+    SPARE_BYTES_MAX = 256
     # First bytes of msgpack values. Those for wider lengths and numbers follow each.
     FIXINT_END = 0x80
     FIXARRAY = 0x90
@@ -118,9 +119,18 @@ cdef Py_ssize_t count_lower(EntryBlock block, Id wanted) noexcept:
 
 # Writing
 
-cdef void* resized(void* memory, size_t size) except NULL:
-    """Blocks keep no spare room, as Redis' listpacks keep none. A move copies at most 4 KiB."""
-    memory = PyMem_Realloc(memory, size)
+cdef inline size_t capacity_for(size_t size) noexcept:
+    """Round a size up a little, so that most appends find room."""
+    cdef size_t step = 16
+    while step * 16 <= size and step < SPARE_BYTES_MAX:
+        step *= 2
+    return (size + step - 1) & ~(step - 1)
+
+
+cdef void* resized(void* memory, size_t old_size, size_t size) except NULL:
+    if memory != NULL and size <= capacity_for(old_size):
+        return memory
+    memory = PyMem_Realloc(memory, capacity_for(size))
     if memory == NULL:
         raise MemoryError
     return memory
@@ -129,16 +139,17 @@ cdef void* resized(void* memory, size_t size) except NULL:
 cdef int add_entries(EntryBlock block, bytes encoded) except -1:
     """Append the entries in a msgpack array. Raises ValueError if it holds anything else."""
     cdef const unsigned char* array = <const unsigned char*> PyBytes_AS_STRING(encoded)
-    cdef Py_ssize_t header_bytes = array_header_bytes(array[0]), entry_end
+    cdef Py_ssize_t header_bytes = array_header_bytes(array[0]), entry_end, ends_bytes
     cdef Py_ssize_t end = block.size + len(encoded) - header_bytes
     if not block.size <= end <= UINT32_MAX:
         raise ValueError("a block of a stream has an impossible size")
-    block.data = <unsigned char*> resized(block.data, end)
+    block.data = <unsigned char*> resized(block.data, block.size, end)
     memcpy(block.data + block.size, array + header_bytes, end - block.size)
 
     while block.size < end:
         entry_end = end_of_entry(block.data, block.size, end)
-        block.ends = <uint32_t*> resized(block.ends, (block.count + 1) * sizeof(uint32_t))
+        ends_bytes = block.count * sizeof(uint32_t)
+        block.ends = <uint32_t*> resized(block.ends, ends_bytes, ends_bytes + sizeof(uint32_t))
         block.ends[block.count] = entry_end
         block.size = entry_end
         block.values += count_values(block, block.count)
@@ -183,12 +194,12 @@ cdef EntryBlock without_entries(EntryBlock block, Py_ssize_t start, Py_ssize_t s
     cdef Py_ssize_t gap = start_of(block, start), index
     cdef Py_ssize_t gap_bytes = start_of(block, stop) - gap
     copy.size = block.size - gap_bytes
-    copy.data = <unsigned char*> resized(NULL, copy.size)
+    copy.data = <unsigned char*> resized(NULL, 0, copy.size)
     memcpy(copy.data, block.data, gap)
     memcpy(copy.data + gap, block.data + gap + gap_bytes, copy.size - gap)
 
     copy.count = block.count - (stop - start)
-    copy.ends = <uint32_t*> resized(NULL, copy.count * sizeof(uint32_t))
+    copy.ends = <uint32_t*> resized(NULL, 0, copy.count * sizeof(uint32_t))
     memcpy(copy.ends, block.ends, start * sizeof(uint32_t))
     for index in range(start, copy.count):
         copy.ends[index] = block.ends[index + stop - start] - gap_bytes

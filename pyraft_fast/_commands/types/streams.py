@@ -180,7 +180,7 @@ class Stream:
     def trim(self, length: int | None, least_id: int, whole: bool, limit: int) -> int:
         """Remove the oldest entries as `StreamEntries.trim` does, and return their number."""
         removed = self.entries.trim(length, least_id, whole, limit)
-        if not self.entries.size:
+        if removed and not self.entries.size:
             self.free_entries = 0
         return removed
 
