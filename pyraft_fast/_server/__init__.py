@@ -46,10 +46,12 @@ Writes and reads
   saves the round. So does *piggybacking*: a read runs when its sender's batch is applied.
 - A *no-op* is a write that would change nothing, and is answered like a read.
 - Entries carry the leader's time, the *log's* or *cluster's clock*. Keys expire by it.
-- The *sweep* fails overdue commands. It runs every 50 ms while any are pending.
+- The *sweep* fails overdue commands. It runs every 50 ms while any are pending. Code that makes
+  something wait calls `sweep_soon` to start it.
 
 The cluster
 -----------
+- Consensus answers a request for its *status* with a dict of its Raft state and its peers'.
 - A role's `serving` is True while the node knows a leader that it can use. A node is *current* once
   it has caught up with the log after a start or the load of a snapshot.
 - A *note* is a message to another node's serving process. It is not logged, and may be lost.
@@ -65,12 +67,16 @@ The cluster
   replaces the data of a node that differs. With `--digests all` (*digest mode* `all`), replies are
   held back until a majority has the same digest.
 - A *group* is one of several Raft clusters that share the keys by hash *slot*, as in Redis Cluster.
-  The gate's and the dispatch table's `router` knows which slots are ours.
+  The dispatch table's `router` knows which slots are ours, and always exists. `gate.router` is the
+  same object, or None without groups. The proposer's `router` is unrelated.
 
 Modules
 -------
 The busiest modules are *compiled* with Cython. They copy values into typed locals, and test a flag
 before they make a call, because that is faster there.
+
+A `DeferredCall`, usually named `..._soon`, schedules its function on the loop when it is called. A
+dict whose values are all None is an ordered set.
 
 The modules at this level are shared by all folders:
 

@@ -24,6 +24,19 @@ Terms
 - A *no-op* is a write that is expected to change nothing, such as LPOP of an empty list. It is
   queued like a read, and goes to the log only if the guess was wrong.
 - A *turn* is one iteration of the event loop.
+- `proposer.flow.is_full` means that too many batches are unsent, so senders must add no writes.
+  `proposer.is_stuck()` means an *outage*: it cannot send, or its batches are timing out.
+- `reader.catch_up()` returns a future that gets True once this node has applied every write that
+  was acknowledged before the call, or else gets an error. `backdate(time)` makes the timeouts of
+  the commands that were just queued count from that earlier time.
+- `gate.unavailable()` returns an error while the gate is closed or loading, and otherwise None.
+- While `applier.applying`, `applier.ops` is None unless a sender on this node awaits the entry, and
+  `applier.author()` is the local sender of the running command, or None.
+- A command *runs alone* if it is neither a read nor a write, like INFO. It starts when its
+  connection's earlier commands are answered.
+- `connection.reply` answers after all earlier commands, whereas `emit` writes to the output now. A
+  handler that answers later calls `block`, returns NO_REPLY, and gives its answer to `unblock`.
+  `connection.transport` is None once the client is gone.
 - A `Requester` is anything that awaits replies; `waiting` counts them. `deliver` stores one,
   perhaps in the middle of a log entry. After `wake`, `proceed` is called at the end of the turn.
 - A *group* is one of several Raft clusters that share the keys by hash slot. `gate.router` is None

@@ -15,6 +15,14 @@ a snapshot is loaded. A call that finds its queue full is refused.
 A caller must not share objects with the stored data, so `handed_out` copies each answer. A reply
 that exists only in RESP is returned in the form of `node.request` (`as_bypass`), and RESP's nil
 array becomes None.
+
+The applier or the reader gives the answer to `Call.deliver`. At the end of the turn, `proceed`
+calls `finish`, which completes the future. A blocking command is finished at once, with a future of
+its own that the caller's then follows. Its attempts come back here through `resume`.
+
+A write is tried as a no-op while its command's `noop_score` is at least NOOP_SCORE_MIN.
+`proposer.delegate()` lends an idle proposer to the program's threads for one write, and
+`send_direct` succeeds only during such a loan.
 """
 
 from __future__ import annotations
@@ -145,9 +153,9 @@ class CallQueue:
         self._dispatch_table = dispatch_table
         self._idle = dispatch_table.executor.idle  # the machines' writes that last changed nothing
         self._retry_later = retry_later
-        # The gate sees us as three callers. An ordinary call may wait this long for data to load.
-        # That of `send_direct` does not wait. A resumed one skips the checks of memory and
-        # arguments.
+        # The gate sees us as three callers. Ordinary calls use `_program`, and may wait this long
+        # for the data to load. `send_direct` uses `_thread_caller`, which never waits. `_resuming`
+        # is for commands that were admitted before, and skips the checks of memory and arguments.
         self._program = Caller(LEADERLESS_SECONDS_MAX)
         self._thread_caller = Caller()
         self._resuming = Caller()

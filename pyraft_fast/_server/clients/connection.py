@@ -1,6 +1,15 @@
 """One client's connection: its state, and its answers, which leave in the order of the commands.
 
-A `Dispatcher` reads the commands. Their answers are encoded into `out`, and written once per turn.
+A `Dispatcher` reads the commands. Their answers are encoded into `out`. At the end of the turn,
+`proceed` runs the reads whose round is confirmed, lets the dispatcher go on, and writes `out` with
+`flush`. An answer's `source` is the command that produced it, or None.
+
+`writing_paused` is set while the transport has too much unsent output. `input.held` has the parsed
+commands that wait for their dispatch, and `input.is_reading` says whether we read from the socket.
+
+`close` only sets `closing` and stops the input. A later `flush` closes the socket, once all answers
+have left. `abort` drops them instead. Either way, the loop then reports the loss, and `detach`
+runs.
 
 Order
 -----
@@ -253,7 +262,11 @@ class Connection(Requester):
     # Commands
 
     def count_input(self, size: int) -> None:
-        """Account for `size` new bytes, and reset the gate's deadline unless a command is held."""
+        """Account for `size` new bytes, and reset the gate's deadline unless a command is held.
+
+        That deadline limits how long the gate lets a command wait. With 0, the next wait gets its
+        full time. A held command must keep its deadline, or further input would prolong its wait.
+        """
         self.front.stats.bytes_in += size
         self.input.unanswered_bytes = self.input.unanswered_bytes + size if self.waiting else size
         self.info.seen = self.front.clock
@@ -339,7 +352,10 @@ class Connection(Requester):
         self.known = self.dispatch_table.known_at(target)
 
     def deselect(self) -> None:
-        """After a refused SELECT, keep the client from using database 0 by mistake."""
+        """After a refused SELECT, keep the client from using database 0 by mistake.
+
+        A client that has selected another database before stays in that one.
+        """
         if not self.target:
             self.enter(NOWHERE)
 

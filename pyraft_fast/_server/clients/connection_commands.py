@@ -3,8 +3,13 @@
 `COMMANDS` also gathers those of the neighbouring modules. Its decorator takes a command's syntax,
 the Redis version that introduced it, a summary, and the flags of `_commands.spec.CommandSpec`.
 
-Each takes the connection and the words, and returns a reply value. Most affect later commands, so
-they run only after all earlier commands of the connection are answered.
+Each handler takes the connection and the words, and returns a reply value. Most affect later
+commands, so they run only after all earlier commands of the connection are answered. A dict with
+the key "quit_after_send" sends its value, and then closes the connection.
+
+`connection.enter` selects a database by its target. `wants_details` adds to errors the details from
+which our own client rebuilds a handler's exception. `gate.mode` is the mode that HELLO reports,
+such as "cluster".
 
 Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 """
@@ -216,6 +221,7 @@ def select(connection: Connection, words: Words) -> Status:
             raise refusal  # the number of databases is not known yet
         connection.enter(front.dispatch_table.select(words[1]))
     except RaftException:
+        # Pipelined commands behind this one must not run in database 0 by mistake.
         connection.deselect()
         raise
     return OK
@@ -317,6 +323,7 @@ def _pack_calls(connection: Connection) -> RawReply:
     front = connection.front
     is_listening = subscriptions.find(connection) is not None or connection in front.monitors
     is_busy = connection.waiting or connection.transaction is not None
+    # A connection has a dispatch table of its own only under CLIENT TRACKING.
     if is_listening or is_busy or connection.dispatch_table is not front.dispatch_table:
         raise CommandError("only an idle connection without tracking can carry packed calls")
 
@@ -514,6 +521,7 @@ def client_unblock(connection: Connection, words: Words) -> int:
     if other is None or other.parked is None or other.parked.done():
         return 0
     error = Unblocked("client unblocked via CLIENT UNBLOCK")
+    # `otherwise` is the blocked command's answer on a timeout.
     other.parked.dismiss(error if reason == "ERROR" else other.parked.otherwise)
     return 1
 

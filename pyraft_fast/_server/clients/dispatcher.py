@@ -3,8 +3,21 @@
 It stops taking commands when its `Window` is full, too much output is unread, a command must wait
 for earlier ones, or the node is overloaded. The `Connection` gets the answers.
 
-The gate decides whether a command runs, waits or is refused. A read right behind a write
-*piggybacks* on that write's batch, and runs when the batch is applied.
+    data_received ─► pump ─► _dispatch, which parses a chunk ─► run, for each command:
+
+    a write             joins the open batch, if `client.budget` has room for its expected reply
+    a read or a no-op   is queued for a round; a read right behind a write piggybacks instead
+    after MULTI         is queued in `client.transaction`
+    any other           runs here: `at_once`, or alone when all earlier ones are answered
+
+If a command has to wait, for any reason, the rest of its chunk goes back into the list
+`input.held`. The flag `input.is_held` says that the reason is the gate or a full proposer, in which
+case the front retries later. `input.has_more` says that the parser may have further commands. The
+parser first returns all valid commands, keeps an error in `failure`, and raises it on the next
+request.
+
+`client.answered` counts the replies that were delivered, and `client.waiting` those still due.
+`client.writing_paused` is set while too much output is unread. A `group` here is a `ReadGroup`.
 
 Loop thread only. The connection must call `pump` again when waiting commands may go on.
 """

@@ -28,6 +28,7 @@ COMMANDS: Final = Commands("cluster")
     before_joining=True,
 )
 def link(connection: Connection, words: Words) -> object:
+    # Unlike `gate.router`, this router always exists. Without groups, it has no commands.
     handler = connection.front.dispatch_table.router.commands.get(LINK)
     if handler is None:
         raise TryAgain("this node was not started with --group or --groups")

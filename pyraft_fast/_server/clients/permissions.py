@@ -71,7 +71,12 @@ class ClientIdentity(Caller):
 
 
 class Permissions:
-    """Authenticates and authorizes the clients of one node. Loop thread only."""
+    """Authenticates and authorizes the clients of one node. Loop thread only.
+
+    `refuse_stranger` takes whether the default user needs no password, the client's address and our
+    own, and returns protected mode's error or None. The *catalogue* finds the spec by which ACL
+    rules judge a command. `translate` maps the names from `rename-command` back to the real ones.
+    """
 
     def __init__(
         self,
@@ -192,6 +197,7 @@ class Permissions:
             where = MULTI if in_multi else TOPLEVEL
             shown = describe(connection)
             self.users.denials.record(denial.about, where, denial.name, caller.user.name, shown)
+        # EXEC checks its queued commands again, with `is_queueing` off. Its error has another text.
         if in_multi and not caller.is_queueing:
             return refused_at_exec(denial)
         return refused(denial, caller.user.name)

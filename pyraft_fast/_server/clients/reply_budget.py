@@ -23,12 +23,16 @@ ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a single-key write is
 
 
 class ReplyBudget:
-    """The budget of one connection, which its methods get as `requester`."""
+    """The budget of one connection, which its methods get as `requester`.
+
+    `requester.queued_count` is the number of its reads that wait for a round.
+    """
 
     def __init__(self, host: Host, proposer: Proposer) -> None:
         self._host = host
         self._proposer = proposer
-        self.due_bytes = 0  # estimated reply size of the writes in flight
+        # The estimated replies of the writes since the client last had nothing in flight.
+        self.due_bytes = 0
         self.unestimated = 0  # single-key writes since the last estimate
 
     def admits(self, requester: Requester, command: BoundCommand, words: list[str]) -> bool:

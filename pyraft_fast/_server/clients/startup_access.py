@@ -34,7 +34,12 @@ LEADER_WAIT_SECONDS: Final = 1.6
 
 
 class StartupAccess:
-    """Decides what clients may run while the users may be out of date. Loop thread only."""
+    """Decides what clients may run while the users may be out of date. Loop thread only.
+
+    Between `close` and `open`, this object is `gate.startup`, and the gate asks `allows` and
+    `refusal` about clients' commands. It starts closed. `users.are_current` is set while it is
+    open. `users.pin(rules)` makes logins go by those rules instead of the data, until `pin(None)`.
+    """
 
     def __init__(
         self,

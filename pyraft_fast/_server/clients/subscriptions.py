@@ -132,6 +132,7 @@ def _begin(connection: Connection, words: Words, caught_up: object) -> None:
     held = channels.held.pop(connection, [])
     if connection.transport is None:
         return
+    # Above this limit, `held` has stopped collecting, so the client may have missed messages.
     if len(held) > HELD_MESSAGES_MAX:
         connection.cut()
         return

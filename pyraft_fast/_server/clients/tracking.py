@@ -1,8 +1,8 @@
 """CLIENT TRACKING: sends invalidation messages to clients that cache what they read.
 
 A read records its keys as it runs, in the thread that applies the log. So no change is missed, and
-an invalidation always follows the reply that it makes stale. If this node may have missed entries,
-or cannot get any, it invalidates everything.
+the invalidation for a change follows the reply that it makes stale. If this node may have missed
+entries, or cannot get any, it invalidates everything.
 
 As in Redis, a key is invalidated once until it is read again. Clients in BCAST mode get
 invalidations for all keys with their prefixes.
@@ -71,7 +71,10 @@ class TrackedClient:
         return self.known
 
     def find(self, name: str, target: int = 0) -> BoundCommand | None:
-        """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
+        """Look up a command, and make a read record its keys.
+
+        As in Redis, keys are recorded by name alone, so a change in any database invalidates them.
+        """
         command = self.dispatch_table.find(name, target)
         # CLIENT CACHING inverts the default: OPTIN tracks only after it, and OPTOUT only without
         # it.
@@ -82,6 +85,7 @@ class TrackedClient:
 
     def advance(self, name: str) -> None:
         """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
+        # CLIENT CACHING must not cancel itself. We see no subcommand here, so all are spared.
         if name != "client" and self.connection.transaction is None:
             self.caching = False
 
@@ -94,6 +98,7 @@ class TrackedClient:
             return function(node, words)
 
         tracked = command.as_read(run)
+        # The gate checks the number of words by these limits, which `as_read` does not copy.
         tracked.least, tracked.most = command.least, command.most
         return tracked
 
@@ -139,7 +144,7 @@ class TrackingTable(Requester):
         self.clients: dict[Connection, TrackedClient] = {}
         self._applier = applier
         self._switched = switched
-        # Connection ids by key. Ids of closed connections are skipped.
+        # Connection ids by key. A closed connection's id stays until the key is invalidated.
         self._readers: OrderedDict[Any, dict[int, None]] = OrderedDict()
         self._by_id: dict[int, TrackedClient] = {}
         self._size = 0  # the estimated bytes of `_readers`
@@ -188,7 +193,8 @@ class TrackingTable(Requester):
 
     def record(self, client: TrackedClient, keys: list[Any]) -> None:
         """Record that a client has read these keys."""
-        # A tracking client's transaction is never pipelined, so it blocks its connection.
+        # A tracking client's EXEC always blocks its connection until it is answered. So a read that
+        # runs while the connection is blocked is taken to be part of a transaction.
         client.read_in_transaction = client.connection.blocked
         for key in keys:
             readers = self._readers.setdefault(key, {})
@@ -196,7 +202,8 @@ class TrackingTable(Requester):
                 readers[client.connection.id] = None
                 self._size += len(key) + TRACKED_BYTES
 
-        # Disconnecting a client frees nothing here, so `maxmemory-clients` invalidates instead.
+        # `memory.bytes_max` is `maxmemory-clients`, or 0. That limit is usually enforced by
+        # disconnecting a client, but its keys would stay here. So we invalidate the oldest keys.
         bytes_max = min(self._front.memory.bytes_max or TRACKED_BYTES_MAX, TRACKED_BYTES_MAX)
         while self._size > bytes_max:
             self._invalidate_readers(next(iter(self._readers)), by_command=False)

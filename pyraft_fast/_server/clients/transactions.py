@@ -4,11 +4,24 @@ Each command is checked as far as possible without data, and answered with QUEUE
 all into one batch, which every node applies in one go. Reads piggyback on that batch at their
 positions. A transaction with only reads runs as a single read, at the connection's read level.
 
-A short transaction of data commands is pipelined like a single command. Any other one waits for its
-client's earlier commands, and holds back the later ones until it is answered.
+We call a transaction *pipelined* if it may be in flight together with its client's other commands,
+as a short one with only reads and writes may (`_may_pipeline`). Any other one waits for its
+client's earlier commands, and blocks the connection until it is answered.
 
 As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
 one conditional command in the log (see `watches`). So does one with more commands than a batch has.
+
+`multi` creates the `Transaction`, and the dispatcher then passes each command to `accept`. `_exec`
+starts it in one of four ways, and the answers are collected in `out`:
+
+    conditional             `watching` logs it, calls `encode` for each answer, and delivers one
+                            result: an empty list, or nil if a watched key has changed
+    with writes             the applier calls `deliver` for each command
+    only reads, pipelined   the connection queues it as one read, whose handler is `run_reads`
+    only reads, otherwise   likewise, but the transaction itself is that read's requester
+
+To the connection, all of it is one command. `connection.expect(1)` makes it await that one reply,
+where the proposer or the reader has not already done so.
 """
 
 from __future__ import annotations
@@ -261,6 +274,7 @@ class Transaction(Requester):
         for at, (command, words) in enumerate(self.commands):
             verdict = front.gate.admit(caller, command, words)
             if verdict is None:
+                # `signed` wraps a script with its user, so that all nodes can check its calls.
                 if caller.is_restricted:
                     self.commands[at] = self.connection.permissions.signed(
                         self.connection, command, words
@@ -292,6 +306,7 @@ class Transaction(Requester):
     def run_reads(self, host: object) -> object:
         """Run a transaction that only reads, and return its reply. Each read can fail alone."""
         if self.slot is not None:
+            # This raises a redirection if the slot has moved during the round.
             self._front.dispatch_table.router.check(self.slot)
         for command, words in self.commands:
             self.encode(command.perform(host, words), command)
@@ -456,6 +471,7 @@ def is_checked_at_exec(
     return (
         spec.is_built_in
         and (command.read or command.write)
+        # A spec's limits count only the arguments, without the command's name.
         and spec.least < spec.most < len(words) - 1
     )
 

@@ -21,6 +21,18 @@ A `Wait` has the `keys`, the timeout in `seconds`, and the answer on a timeout (
 `takes` says that the command consumes elements, and callers with the same `share` compete for them.
 `room` counts the callers that a key can satisfy. `words` replaces the command for later attempts,
 and `revise` adapts it to the data before each one.
+
+`Waits.begin` makes a `Waiter`, and `_try` starts each attempt. The shard applies every entry
+between `start_tracking` and `stop_tracking`, and passes the changed keys to `touched`, which starts
+further attempts. A wait stops in one of three ways:
+
+    end         answers at once; if an attempt in flight then takes an element, that is put back
+    dismiss     lets a write in flight finish first, and prefers the element that it finds
+    pause       leaves the queues without an answer, until `resume`
+
+A write is tried as a no-op, without the log, while its command's `noop_score` is at least
+NOOP_SCORE_MIN. We set that score to steer each attempt. `reader.sample_noop` tries a command on the
+local data without changing them, and lowers the score if it would take something.
 """
 
 from __future__ import annotations
@@ -318,7 +330,8 @@ class Waits:
         if isinstance(value, (Wait, *SURELY_NOT)) and waiter.last_answer is not NOT_DISMISSED:
             self.end(waiter, waiter.last_answer)
             return
-        if isinstance(value, Wait):  # it is parked
+        # `deliver` has parked it. `pause` acts only if its caller has stopped waiting meanwhile.
+        if isinstance(value, Wait):
             self.pause(waiter)
             if waiter.has_missed:  # a key was touched between `park` and now
                 self._try(waiter)
@@ -328,7 +341,8 @@ class Waits:
             self.pause(waiter)
             return
 
-        # The result is final. If nobody is there to receive it, its elements go back.
+        # The result is final. If nobody is there to receive it, its elements go back. That includes
+        # a paused caller, unless it has come back before: it then polls, and will ask again.
         is_gone = waiter.done()
         keys = waiter.keys
         if waiter.is_paused and not waiter.has_resumed and waiter.can_give_back(value):

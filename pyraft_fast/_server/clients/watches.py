@@ -43,6 +43,8 @@ class ClientWatches:
         self._shard = shard
         self._databases = front.host.store.databases
         watches = front.host.store.watches
+        # The store's handler of a logged EXEC calls `execute`. `runs_replicated` tells the store
+        # whether the running command runs on all nodes, or is a read on this one.
         watches.execute = self._execute
         watches.runs_replicated = self._shard.runs_replicated
         self.by_client: dict[Connection, WatchEntry] = {}
@@ -152,6 +154,7 @@ class ClientWatches:
         for watches in known:
             watches.end(watch)
         if slot is not None:
+            # This raises a redirection if the slot has moved to another group.
             self._front.dispatch_table.router.check(slot)
         if is_watched and not is_whole:
             return NIL_ARRAY

@@ -1,16 +1,16 @@
 """Flow control: bounds one sender's commands in flight by how fast they are being answered.
 
-A sender may have as much in flight as was answered in about the last 50 ms plus two round trips,
-and a little more. A pipeline of quick handlers thus begins with 32 calls, and doubles with every
-round trip. If each takes 1 ms, it settles near 60. Another client then waits for those, and not for
-all 10,000.
+Suppose a client pipelines 10,000 calls of a handler that takes 1 ms. If all entered the log at
+once, every other client would wait for 10 s. The *window* lets in only a few dozen at a time.
 
-The window is measured in bytes. A command counts as its size in the log plus a fixed weight.
+It is measured in bytes. A command costs its size in the log plus a fixed weight, which is high for
+the program's code, since that may be slow. The window starts at `window_bytes_min`, which is room
+for 32 such commands.
 
-The program's code may be slow, so its weight is high. That matters mostly at the start: each answer
-returns its command's weight as *credit*, which widens the window and decays over time.
-
-Without credit, the window is `window_bytes_min`: room for 32 commands of the program's weight.
+An answered command's cost becomes *credit*, which widens the window. Credit decays by a factor of e
+in each *period*, which is 50 ms plus two round trips. So quick commands can nearly double the
+window with each round trip, while the credit of slow ones is gone before it adds up. The weight is
+in both the cost and the credit, so it limits only the commands that fit without credit.
 """
 
 from __future__ import annotations
@@ -65,7 +65,8 @@ class Window:
         left_bytes = self._flight_bytes * waiting // (waiting + count) if waiting else 0
 
         now_ns = self._steady_ns()
-        # With exponential decay, the credit settles near the bytes that are answered in one period.
+        # If updates are frequent, the credit settles near the cost that is answered in one period.
+        # New credit decays too, so rare updates give less, and the very first gives none.
         decay = exp((self._updated_ns - now_ns) / 1e9 / self._proposer.flow.period_seconds())
         self._credit_bytes = int((self._credit_bytes + self._flight_bytes - left_bytes) * decay)
         self._flight_bytes, self._answered, self._updated_ns = left_bytes, answered, now_ns

@@ -12,11 +12,30 @@ a sharded cluster, for keyspace events, and for the checks on a program's code. 
 changes, all caches are cleared. They are keyed by the name as typed, which saves a `lower()` per
 command.
 
-`Versions` knows the agreement, and which commands the other nodes have. A spec is `logged` if it is
-a write, and `local` if it runs at once on this node. `is_wrapper` marks a program's handler that
-wraps a built-in one, and `follows_select` a command that works in its client's database. A *data
-handler* is a program's read or write. With several groups, it is *confined*: it may use only keys
-in the slot of its arguments.
+Specs
+-----
+    source              who wrote it: BUILT_IN, a program's HANDLER, or else a machine
+    logged, local       it is a write; it runs at once on this node. With neither, it is a read
+    is_wrapper          it is a program's handler that wraps a built-in one
+    follows_select      it works in its client's database, rather than in database 0
+    in_callers_database a handler's author has asked for that (True), or has not said (None)
+    idle, weigh         the functions that become a command's `noop` and `estimate_reply`
+
+A *data handler* is a program's read or write. With several groups, it is *confined*: it may use
+only keys in the slot of its arguments. The `confined_for_...` functions adapt its spec to that. A
+slot may move while a command waits, so `slot_checked` makes it check its slot again as it runs.
+`router.state` is None unless the node is in a group.
+
+Versions
+--------
+`Versions` knows the agreement, and which commands the other nodes have:
+
+    dispatch    returns the function that the log will run for a new write, or its refusal
+    logged      returns the function that is agreed at this point of the log, or None if we lack it
+    need        returns None if a level is in force or has now been proposed, and else the refusal
+
+`DispatchTable.version` is unrelated: it counts how often all caches were cleared. A lookup notes it
+first, so that `_cache` can drop a result that another thread has outdated meanwhile.
 """
 
 from __future__ import annotations
@@ -210,12 +229,15 @@ class DispatchTable:
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
                 spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
-        spec = as_bound_at(spec, self._host.store.level)  # old levels treat wrappers as built in
+        # Old levels treat a program's wrapper as the built-in command that it wraps.
+        spec = as_bound_at(spec, self._host.store.level)
         spec = confined_for_calls(self.router, spec, worker)
 
         if (refusal := self._group_refusal(spec)) is not None:
             return self._refusing(spec.name, refusal)
-        if target == NOWHERE and (spec.follows_select or not spec.local):  # see `nowhere`
+        # NOWHERE is a client's target after a refused SELECT. Commands that use data must fail
+        # then, or they would run in a database that the client did not mean.
+        if target == NOWHERE and (spec.follows_select or not spec.local):
             return self._refusing(name, nowhere())
 
         # The client has selected another database, but this handler will work in database 0. We
@@ -241,7 +263,11 @@ class DispatchTable:
         return self._versions.need(GROUPED_HANDLERS, spec.name)
 
     def _for_calls(self, spec: CommandSpec, target: int) -> BoundCommand:
-        """The command for new calls. A write's function runs only if another handler calls it."""
+        """Build the command for new calls.
+
+        A new write is only checked and proposed with it, and later runs as `find_logged` binds it.
+        So the function that a write gets here runs only if another handler calls that write.
+        """
         run = spec.function
         if spec.logged:
             run = self._in_database(target, self._writing(spec, target))
@@ -253,7 +279,7 @@ class DispatchTable:
 
         command = self._new_command(spec, _with_text(spec, run))
         command.target = target
-        command.route = self.router.route_of(spec)
+        command.route = self.router.route_of(spec)  # the gate's quick test of a call's slot
         if spec.is_long is not None:
             command.is_long = partial(spec.is_long, self._host.store.databases.at(target))
         if spec.logged:
@@ -333,6 +359,7 @@ class DispatchTable:
                 spec, target, self._host.store.changes.observed(spec, run), writes=True
             )
 
+        # The gate has checked the number of words before the command was logged.
         command = BoundCommand(shown, _with_text(spec, run), 1, UNLIMITED, self.failures)
         command.spec = spec
         command.write = True
@@ -356,7 +383,7 @@ class DispatchTable:
         return command.failure(error, is_timer=name in self.executor.timer_writes)
 
     def _logged_spec(self, worker_offset: int, name: str) -> CommandSpec | None:
-        """The meaning of a name at this point of the log."""
+        """Return the spec that a name has at this point of the log, or None if we lack it."""
         spec = self._spec(worker_offset, name)
         if self._versions.is_computed(worker_offset, name):  # a machine's write, with its result
             shown = name.lower() if worker_offset else unpinned(name.lower())
@@ -372,6 +399,7 @@ class DispatchTable:
             return None
         if spec is not None and spec.function is function:
             return spec
+        # The agreed function is not the one in our table: it is another version, or a refusal.
         return spec_for(unpinned(name.lower()), function, WRITE, 0, ANY)
 
     def _bind(self, spec: CommandSpec, target: int, run: Handler, writes: bool) -> Handler:
@@ -442,7 +470,12 @@ class DispatchTable:
         return command
 
     def _reading(self, spec: CommandSpec, function: Handler, target: int) -> Handler:
-        """Wrap a program's read to catch changes to the data. Tests check the built-in ones."""
+        """Wrap a program's read, so that it is caught if it changes the data.
+
+        A read runs on one node, so such a change would make the nodes differ. In another database
+        it needs two guards, since it can still reach database 0 through the program's own `node`.
+        Built-in reads get none, because our tests check them.
+        """
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function

@@ -15,6 +15,15 @@ Four kinds of reads need no round:
 
 Age is measured after the read has arrived, by the *steady* clock, which is monotonic and keeps
 running while the host is suspended. So a process that was paused errs on the safe side.
+
+Consensus answers a request for a round with a record in the ring, READ or READ_FAILED. The applier
+passes those to `came_back` and `failed`, and reports its progress to `entry_applied`. Confirming a
+group wakes its requesters, which then run their reads, or fail them if the group has an `error`.
+
+Each read level is served by a `ReadMode`: `strict` (linearizable), `leased`, `local`, or one for a
+maximum age. If its `is_current()` is true, a read joins its group `at_once`, which is always
+confirmed. Otherwise the read joins the `open` group of one of two `Rounds`, `linearizable` or
+`lease`. A "group" in this module is never a Raft group.
 """
 
 from __future__ import annotations
@@ -280,8 +289,9 @@ class ReadQueue:
 
     def sweep(self, now: float, grace_seconds: float = 0.0) -> None:
         """Fail the reads that are overdue by `grace_seconds`, the user's `--failover-wait`."""
-        # Without a leader, nothing closes the open groups. We do that every 50 ms, or a new read
-        # would share the deadline of one that has waited for seconds.
+        # Without a leader, `end_turn` does not close the open groups, and a new read would share
+        # the deadline of one that has waited for seconds. So we close those that are GATHER_SECONDS
+        # old. A group's deadline is ANSWER_SECONDS after its first read.
         late = now if self.serving else now + ANSWER_SECONDS - GATHER_SECONDS
         for level in (self.linearizable, self.lease):
             if level.open.requesters and level.open.deadline <= late:

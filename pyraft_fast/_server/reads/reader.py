@@ -1,7 +1,13 @@
 """Runs reads, and writes that change nothing, in order with their requester's other commands.
 
 A read that follows a write in the open batch *piggybacks* on that batch, and the applier runs it.
-Any other read is queued in its requester, with the group whose round it waits for.
+`join` queues any other read in `requester.reads` as (group, command, words), where a *group* is the
+reads that share a round. Once the group is `confirmed`, the requester is woken and calls
+`run_reads`. A group that has timed out counts as confirmed too, and has an `error`.
+
+`requester.may_read()` says that all commands before its queued reads are answered. Its
+`batch_serial` equals `proposer.serial` while it has a write in the open batch. The store's
+`begin_read` sets the time by which expired keys are hidden.
 
 A *no-op* is a write that would change nothing, such as SETNX on a lock that is taken. It can skip
 the log. It waits for a linearizable round like a read, and then the command's `noop` function

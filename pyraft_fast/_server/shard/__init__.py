@@ -21,7 +21,9 @@ Besides the proposer, the applier and the parts for reads, these modules use:
     availability   decides whether reads and writes may start, and whether the node is current
     clocks         estimates the log's clock
     supervisor     guards against a machine's call that hangs or crashes
-    takeover       asks for the leadership if the leader's program runs no writes
+    takeover       asks for the leadership if the leader's serving process hangs
+    machine_writes runs the pipeline, in which the leader executes the writes of machines
+    expiry, memory on the leader, propose entries that remove expired and evicted keys
 
 The committed entries come from *consensus*, the child process that runs Raft. Everything here runs
 in the serving thread. A shard opens no sockets, and takes its clocks and its disk from a `System`,

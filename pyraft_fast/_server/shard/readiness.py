@@ -13,6 +13,10 @@ not *fit* to lead, however, and says so in the `Candidacy` that goes with each r
 
 In a status, `last` is the end of this node's log, `stable` the last entry on its disk, and `commit`
 its commit index. `wal.groups` counts the finished writes to the log file.
+
+Each second, `status_requested` is called when consensus is asked, and `second_passed` when it
+answers. If it hangs, only the first is called, which is how we notice. A note to the node "" goes
+to all other nodes.
 """
 
 from __future__ import annotations
@@ -131,6 +135,7 @@ class Readiness:
         roles = [
             member.role for member in self._applier.members.members if member.nid == self._host.nid
         ]
+        # Without a vote, this node could not make up the majority while the next one restarts.
         if "learner" in roles:
             return "the node has no vote yet"
         if "voter" in roles and self._holds_vote:
@@ -164,6 +169,7 @@ class Readiness:
     @property
     def is_replaying(self) -> bool:
         """Whether the node is loading data, or is behind the committed log."""
+        # Only a node that has caught up once is allowed to trail by a second; see `_due_index`.
         due = self._due_index if self._availability.is_current else self._target_index
         return self._gate.loading or self._applier.index < due
 
@@ -256,7 +262,8 @@ class Readiness:
         is_late = is_late or self._writing_after == writing_after >= 0
         self._writing_after = writing_after
 
-        # Good seconds count down, as in 10, 3, 2. So one of them does not end a long hang.
+        # A good second lowers the count by one, and to STUCK_SECONDS at most. After a hang of 10 s
+        # it goes to 3 and then 2, so the node is ready only after two good seconds.
         eased = max(0, min(self._disk_late_seconds - 1, STUCK_SECONDS))
         self._disk_late_seconds = self._disk_late_seconds + 1 if is_late else eased
 
@@ -296,6 +303,7 @@ class Readiness:
         self.report()
 
     def _read_status(self, status: dict[str, Any]) -> None:
+        """Take a regular or an extra status. Unlike `second_passed`, this counts no seconds."""
         if self._gate.loading:
             self._first_index = None
         elif self._first_index is None or not self.is_replaying:

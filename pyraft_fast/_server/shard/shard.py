@@ -1,7 +1,9 @@
 """This node's replica of one Raft group: the link to consensus, the applied log and the data.
 
-A shard has about twenty parts, each with one job. This module only builds them, and tells them of
-rare events. The work for every entry is in `turn`. Clients belong to the `ShardOwner`.
+A shard has about twenty parts, each with one job. This module builds them, and handles the rare
+events that concern several at once: a new role, a loaded snapshot, a failure. It keeps the parts in
+step, so that none serves half-loaded data or uses a dead consensus process. The work for every
+entry is in `turn`. Clients belong to the `ShardOwner`.
 
     a write     proposer ─► (machine_writes) ─► link ─► the consensus process
     an entry    the ring ─► turn ─► applier ─► the data, and the sender's answer
@@ -17,10 +19,22 @@ The other parts keep that safe:
     clocks, expiry, memory  keep the log's time; propose the removal of expired and evicted keys
     watchdog, supervisor    interrupt a machine's call that runs too long
     takeover                replaces a leader whose serving process hangs
+    events                  calls the program's `on_leader` etc.; lists events for the status page
 
-A shard's life: `begin` starts consensus, which reports `_ready`. The newest snapshot is loaded, the
-log follows, and the owner may `open`. If consensus dies (`_ended`), it is restarted and the data
-are kept. To stop, call `refuse_unsent`, and then `drop_consensus`.
+`availability` derives its decisions from the other parts, so it must be told after they have
+changed. `update_loading` decides again whether clients are held (`gate.loading`), and
+`update_serving` whether rounds may be requested. Both also decide whether the proposer may send.
+
+A shard's life
+--------------
+1. The owner calls `begin`, which starts consensus. `state.consensus` is that process, or None
+   while there is none. `link.process` is another name for it.
+2. Consensus opens its files, and we get `_ready`.
+3. If there is a snapshot that is newer than our data, the loader calls `_load_began`, reads it
+   over many turns, and calls `_load_ended`. It does the same for a later one from another node.
+4. `_follow_log` asks for the entries after that. The first time, it lets clients connect.
+5. If consensus dies, `_ended` keeps the data and restarts it, which leads to step 2.
+6. To stop, the owner calls `refuse_unsent`, and then `drop_consensus`.
 """
 
 from __future__ import annotations
@@ -113,7 +127,12 @@ class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):
 class Shard:
     """Builds the parts, each after those it needs. Other threads may only read its attributes.
 
-    A part calls those before it directly. It reaches a later one through a method of this class.
+    A part calls those before it directly. It reaches a later one through a callback, which is a
+    lambda or a method of this class. `Repair`, `Turn` and `Housekeeping` need so many parts that
+    they get the whole shard.
+
+    `spawn` starts a consensus process. `connection_commands` are the commands that act on a
+    client's connection, such as AUTH.
     """
 
     def __init__(
@@ -149,6 +168,8 @@ class Shard:
         versions = self.versions
         versions.accepts_changes = settings.accept_changes
         versions.databases = settings.databases
+        # A stall calls `_go_on` if the program adds the missing handler. Otherwise it keeps calling
+        # `reload.poll`, which tries to get a snapshot from another node.
         self.stall = ApplyStall(
             loop, state, versions, self._go_on, lambda error: self._repair.reload.poll(error)
         )
@@ -176,6 +197,7 @@ class Shard:
         )
         self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, sweep_soon, system)
         stopwatch = self.dispatch_table.stopwatch
+        # This keeps replies until a majority confirms them. It exists only in digest mode `all`.
         holder = self.monitor.holder
         self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
@@ -261,6 +283,8 @@ class Shard:
             self.roles,
             self.availability,
             self.events,
+            # In a rollout, the leader may hand a batch to another node, and pause until that has
+            # executed it. If that node reports a slow call, the leader waits longer.
             on_busy=self.machine_writes.handoff.extend_pause,
             catch_up=self.reader.catch_up,
         )
@@ -275,6 +299,12 @@ class Shard:
     def _make_time_limits(
         self, settings: Settings, system: System
     ) -> tuple[CallSupervisor, Watchdog]:
+        """Build the parts that deal with a machine's call that hangs or crashes.
+
+        The watchdog's thread looks at the running call through the two watches. The supervisor
+        records that call in a file, the *mark*, so that it can be blamed after a crash. The
+        watchdog uses `clear_mark` to spare a call that has only stopped in a debugger.
+        """
         host = self._host
         executor = self.versions.executor
         writes = WriteWatch(host, self.link, system, self.proposer.pipeline_is_busy)
@@ -292,7 +322,7 @@ class Shard:
         executor.guard_with(supervisor)
         return supervisor, Watchdog(host, settings, system, writes, reads, supervisor.clear_mark)
 
-    # The ways from earlier parts to later ones
+    # Callbacks for the parts, about writes and the agreement
 
     def _send_to_leader(self, start: int, batch: NumberedBatch) -> None:
         self.machine_writes.send_to_leader(start, batch)
@@ -301,14 +331,21 @@ class Shard:
         return self.applier.answer_machine_write(words)
 
     def _entry_skipped(self, head: Header, header: ResultHeader | None) -> None:
+        """Tell the pipeline that an entry had no effect, as when its results were stale."""
         self.machine_writes.entry_skipped(head, header)
 
     def runs_replicated(self) -> bool:
         """Whether a replicated command is running, rather than a read on this node alone."""
+        # The applier sets this bit of `position` while it runs a read between an entry's writes.
         return self.applier.applying and not self.applier.position & PIGGYBACKED
 
     def _version_owner(self, system: System) -> VersionOwner:
-        """The callbacks for `Versions`. `describe` adds to the note that introduces this node."""
+        """Return the callbacks through which `Versions` reaches the other parts.
+
+        `Versions` regularly announces our program to the other nodes, and passes the announcement
+        through `describe` first. That adds how far our wall clock is ahead of the log's, how full
+        our memory is, and when we started.
+        """
         started_ms = system.wall_ms()
         return VersionOwner(
             write_ahead=self._write_ahead,
@@ -335,11 +372,17 @@ class Shard:
         self.turn.drain_soon()
 
     def _write_ahead(self, words: list[object]) -> None:
-        """Propose one of the node's own commands, ahead of the clients' unsent writes.
+        """Propose a system command for `Versions`, ahead of the clients' unsent writes.
 
-        In two cases it bypasses the proposer, where it could wait for ever. Below LEVEL_MIN, the
-        proposer sends nothing until this command has raised the level. And while the monitor is
-        undecided, no machine's write runs here, so a new agreement could be stuck behind one.
+        It normally goes through the proposer, which resends it until it is applied exactly once.
+        `propose_control` bypasses the proposer, but may lose or repeat the command. So we use that
+        only where the command could otherwise wait for ever:
+
+        - Below LEVEL_MIN, the proposer sends nothing at all, not even the agreement that would
+          raise the level.
+        - While the monitor is undecided, this node executes no writes of machines. A session's
+          batches apply in order, so one such write that is already sent would block a change of the
+          agreement (AGREEMENT_ENTRIES).
         """
         is_urgent = self.monitor.is_undecided and words[0] in AGREEMENT_ENTRIES
         if self._host.store.level < LEVEL_MIN or is_urgent:
@@ -350,7 +393,9 @@ class Shard:
     def _agreed(self) -> None:
         """React to a new agreement on what commands mean, which may release held writes."""
         self.clocks.agreed()
-        if self._host.store.level >= LEVEL_MIN and not self.proposer.serving:  # it may send now
+        # The proposer may have been stopped only because the level was too low. We decide that
+        # again once the current entry has been applied.
+        if self._host.store.level >= LEVEL_MIN and not self.proposer.serving:
             self._loop.call_soon(self._level_rose)
 
     def _level_rose(self) -> None:
@@ -365,17 +410,16 @@ class Shard:
         return self.roles.current
 
     def begin(self) -> None:
-        """Start consensus; `open` is called when it is ready and the data is loaded."""
+        """Start consensus. The owner's `open` is called later, once the data are loaded."""
         with self._host.data_lock:
             self._host.store.clear()  # only the log and snapshots define the data
             self._replaced()
-        self.versions.refresh()
+        self.versions.refresh()  # scans the program's handlers
         self.housekeeping.begin()
-        self.supervisor.open()
+        self.supervisor.open()  # looks for a call in which the previous process has crashed
         self._start_consensus()
 
     def reset_stats(self) -> None:
-        """Zero the counters."""
         self.read_queue.reset_stats()
         self.dispatch_table.reset_stats()
         self.dispatch_table.failures.clear()
@@ -403,7 +447,7 @@ class Shard:
         self.link.begin(events)
 
     def _ready(self, ready: Ready) -> None:
-        """Consensus has opened its log. Begin a session of writes, and bring the data up to it."""
+        """Begin a session with a consensus process that has opened its log, and catch up."""
         consensus = self.link.process
         self.link.cluster = ready.cluster
         if ready.cluster:  # its id, or 0 before the node has joined
@@ -415,6 +459,8 @@ class Shard:
 
         self.turn.consensus_started()
         self.saving.known(ready.snapshot_index)
+        # The shortcut lets the program's own threads put a batch into consensus' shared memory, and
+        # wake it through a file descriptor.
         shortcut = None if consensus is None else consensus.shortcut
         self.proposer.new_session(ready.start, consensus, shortcut)
 
@@ -438,14 +484,24 @@ class Shard:
         self.roles.report(now)
 
     def _role_changed(self, before: RoleStatus, now: RoleStatus) -> None:
+        """Tell the parts of the role that the node now shows, which may be the same as before.
+
+        `Roles` passes the very object that consensus has reported, with one exception. An elected
+        leader that has not yet applied an entry of its term gets a copy with a lesser role. Its
+        role is then *pending*, and `turn` has `Roles` check again whenever it has applied entries.
+
+        The order matters: `availability` goes by the state of `clocks`, and the owner and the
+        program's callbacks must find the parts already updated.
+        """
         reported = self.roles.reported
         self.turn.set_role_pending(now.role != reported.role)
         leads = now.role == "leader" and now.serving
         # A cluster that was founded since we started has no old log, and gets the newest level.
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
-        # A new leader that is still applying its log is shown in its previous role (`now` is not
-        # `reported`). Unlike a real follower, it has no leader from which to learn the cluster's
-        # time.
+        # `clocks` treats a node that serves without leading as a follower, which gets the time from
+        # its leader and may serve at once. A pending leader looks the same, but has no leader. If
+        # it has just started, the log's clock may still lack the downtime, so it must wait. If it
+        # is current, it has already served with the cluster's time, and may go on.
         knows_time = self.availability.is_current or now is reported
         self.clocks.role_changed(leads, now.serving and knows_time)
         self.availability.role_changed()
@@ -483,17 +539,21 @@ class Shard:
         if consensus is None:
             return
 
+        # Apply first, so that committed writes get their real answers instead of UNCERTAIN.
         self.turn.drain_rest(consensus)
         self.turn.forget()
-        self.proposer.drop_session()  # first, or another thread might use a closed descriptor
+        # Both `forget` and `drop_session` must precede `close`. The turn's records point into the
+        # ring, and until the session is dropped, a thread of the program may use the shortcut.
+        self.proposer.drop_session()
         consensus.kill()
         consensus.close()
         self.link.requests.drop()
-        self.read_queue.hold()
+        self.read_queue.hold()  # reads are safe to repeat, so they wait for the next process
 
         if self.state.is_stopping:
             self._owner.ended()
             return
+        # Until the new process reports a role, we know no leader and do not serve.
         self._role(RoleStatus("joining", self.role.term, "", "", False))
         self.flush_replies()
         if self.state.has_failed:
@@ -508,7 +568,7 @@ class Shard:
             self._host.log_error(gone)
             self.events.note(gone)
 
-    # Applying
+    # Callbacks for the parts, about peers and failures
 
     def _census_peers(self) -> list[str]:
         """Return the peers to ask for subscriber counts.
@@ -555,15 +615,21 @@ class Shard:
     # Snapshots
 
     def _load_began(self, path: str) -> None:
-        self.saving.writer.measure(path)
+        """Hold clients back, because the snapshot at `path` is about to replace the data."""
+        self.saving.writer.measure(path)  # records the size of the newest snapshot
         self._owner.entries_skipped()
         self.availability.begin_load()
 
     def _load_ended(self, consensus: Consensus | None) -> None:
+        """Bring the parts up to date with a loaded snapshot, and go on with the log.
+
+        `consensus` is the process that offered it. `update_loading` lets clients in again, so it
+        must come after the load and the stall have ended, and the users and settings are renewed.
+        """
         self.state.is_loading = False
         self.stall.end()
-        self.monitor.forget()
-        self.dispatch_table.waits.all_touched()
+        self.monitor.forget()  # its comparisons were about the old data
+        self.dispatch_table.waits.all_touched()  # any key that a BLPOP awaits may have changed
         self._replaced()
         shared_settings.adopt(cast(AdminHost, self._host))  # the settings that the snapshot holds
         self.events.note(f"loaded the snapshot of entry {self.applier.index}")
@@ -572,7 +638,7 @@ class Shard:
         self._follow_log(consensus)
 
     def _replaced(self) -> None:
-        """Notify observers that the data were replaced."""
+        """Tell the observers of changes that all data are new, and reread the ACL users."""
         self._host.store.changes.on_replaced()
         self._host.store.databases.users.refresh()
 
@@ -586,8 +652,8 @@ class Shard:
         """Answer every read, and every write that has not left this node, with `error`."""
         self.proposer.refuse_unsent(error)
         self.read_queue.refuse_all(error)
-        self.reader.go_on(error)
-        self._owner.resume()
+        self.reader.go_on(error)  # fails the reads that were waiting for a load to end
+        self._owner.resume()  # sends the commands that are held at the gate through it again
 
     def drop_consensus(self) -> None:
         """Kill consensus, and fail everything that depends on it."""

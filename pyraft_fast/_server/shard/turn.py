@@ -10,6 +10,14 @@ of an entry that its program cannot run. The shard calls `drain` again afterward
 
 This module is compiled, and many of the shard's parts are not. So it calls them only when a field
 shows that they have work. A turn for a lone SET then runs no interpreted code.
+
+    drain ─► _confirm_reads, _apply_slice ─► _drain_some ─► the applier, record by record
+          ─► monitor.turn, which compares and reports new digests (if `needs_monitor` is set)
+          ─► flush_replies
+
+`stall.error` is the cause of a stall, or None. `stall.is_fetching` is set once the stalled node has
+asked another for a snapshot. That arrives through the ring, so records are taken again from then
+on. `state.is_halted` means that our data were found to be wrong, and no reply may leave.
 """
 
 from __future__ import annotations
@@ -79,7 +87,9 @@ class Turn:
         self._monotonic = system.monotonic
         self.drain_soon = DeferredCall(loop, self.drain)
         self.flush_soon = DeferredCall(loop, self.flush_replies)
-        self.is_role_pending = False  # the shard shows it once an entry of its term is applied
+        # True while this node is elected, but has not yet applied an entry of its term.
+        # `roles.show` checks for that entry, and then makes the node's role "leader".
+        self.is_role_pending = False
         self.has_waiters = False  # consensus knows that clients wait for what others write
         self._deadline: tuple[int, float] = (-1, 0)  # an index, and the earliest expiry at it
         self._taken: Queue[Any] = Queue()  # unapplied records, which point into the ring
@@ -188,7 +198,8 @@ class Turn:
         # Start the work that the new entries have made due.
         if self._machine_writes.is_busy:
             self._machine_writes.run()
-        # If these entries have removed expired keys, more may be waiting for their removal.
+        # `store.removed` counts expired keys, and `expiry.removed` is the count that `expiry` last
+        # saw. An entry removes only so many expired keys, so another entry may be needed now.
         if self._applier.index != index and self._store.removed != self._expiry.removed:
             self._expiry.applied()
         if self._applier.log_bytes >= self._saving.check_at_bytes:
@@ -268,12 +279,13 @@ class Turn:
             else:
                 self._apply(taken.at(0))
             taken.popleft()
-            applier.give_way()
+            applier.give_way()  # may yield the processor to other processes
 
             # A check or a repair may have left an action for the end of the entry. It may begin a
             # stall.
             if stall.after_entry is not None:
                 stall.run_after_entry()
+            # This is set if the record has offered a snapshot. We load it only if it is newer.
             if applier.snapshot_wanted is not None:
                 path, index = applier.take_wanted_snapshot()
                 if index > applier.index:

@@ -1,12 +1,26 @@
 """Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
 
-The proposer does not know whether this node leads, because consensus forwards batches itself. Its
-`router` picks out the batches with calls to machines, which the leader has to execute first.
+    write       adds a command to the open batch, and schedules `end_turn`
+    end_turn    closes that batch, and numbers and sends as many as `flow` has room for
+    applied     is called by the applier when a batch comes back, and hands over its ops
+    sweep       answers the clients of batches that have not come back in time
+
+The proposer does not know whether this node leads, because consensus (the *sink*) forwards batches
+itself. But a batch with calls to machines must first be executed in the leader's pipeline. The
+`router` is told of each command and batch, and sets `is_via_leader` while such a batch is pending.
+
+Every batch costs all nodes work, so two things make batches larger while consensus is busy. The
+open batch may stay open for a few turns (`_may_grow`). And the last sent batch can be extended in
+shared memory until consensus takes it (`_growing`, `_try_append`).
 
 Reads in a batch
 ----------------
 A client that sends `SET a 1` and `GET a` together should not wait for two round trips. So the GET
 *piggybacks* on the batch: it stays out of the log, and runs on this node right after the SET.
+
+Other reads wait in `requester.reads` as (group, command, words), where a *group* is the reads that
+share a round. If `GET a` waits there and `SET a 2` follows, the SET might be applied first, and the
+GET would see it. So a write moves its requester's queued reads into the batch, ahead of itself.
 
 Timeouts
 --------
@@ -80,7 +94,12 @@ def timeout_clock(now: float, serving: bool) -> float:
 
 
 class Proposer:
-    """Open, unsent and sent batches of this node. Loop thread only, except for `send_direct`."""
+    """Open, unsent and sent batches of this node. Loop thread only, except for `send_direct`.
+
+    A batch's time limit, ANSWER_SECONDS, counts from its `born`. That is the loop time of its first
+    command, unless we have moved it to shorten or restart the limit. `resume` is called when
+    senders that had to pause for `flow.is_full` may go on.
+    """
 
     def __init__(
         self,
@@ -105,10 +124,13 @@ class Proposer:
         self._next_number = thresholds.first_batch_number
         self._resent_after = -1  # the last applied number when all was sent again for a gap
         self.serving = False  # a leader is known, and this node could answer what it sends
-        self.why_held: Callable[[], str] = str  # any other reason for not sending, or ""
+        # Returns the reason for not sending although a leader is known, or "", as `str()` does.
+        self.why_held: Callable[[], str] = str
 
         # A batch is open, then unsent, and then sent. `serial` counts the open ones.
         self.open = OpenBatch(0.0)
+        # A requester is in the open batch if its `batch_serial` equals this. It is unrelated to the
+        # number that a batch gets when it is sent.
         self.serial = 0
         self._unsent: Queue[OpenBatch] = Queue()
         self._sent: Queue[SentBatch] = Queue()
@@ -172,13 +194,16 @@ class Proposer:
         return len(requesters) == len(self.open.commands)
 
     def _note_calls(self, batch: OpenBatch, target: int, words: Words) -> None:
-        """Show the router a command that has just been added to `batch`."""
+        """Let the router count a new command if it calls a machine, and keep its trace context."""
         traceparent = self.router.command_added(batch, target, words)
         if traceparent is not None:
             batch.add_trace(len(batch.commands) - 1, traceparent)
 
     def follow(self, requester: Requester) -> None:
-        """Let a requester's next read piggyback, so that it sees all writes proposed here."""
+        """Let a requester's next read piggyback, so that it sees all writes proposed here.
+
+        A requester with queued reads is left alone, and its next read queues up behind those.
+        """
         if not requester.reads.size:
             self._enter(requester, self.open, 0)
 
@@ -339,6 +364,7 @@ class Proposer:
         Answers are given in order, so the whole batch inherits it.
         """
         if group.deadline:
+            # Before `counts_from`, the command was waiting for its own client to read replies.
             since = max(group.deadline - ANSWER_SECONDS, requester.counts_from)
             batch.born = min(batch.born, since)
 
@@ -519,12 +545,20 @@ class Proposer:
             self._propose(batch)
 
     def stop_growing(self) -> None:
-        """Add nothing to the last sent batch. `add` extends whichever one consensus got last."""
+        """Add no more commands to the last sent batch.
+
+        Call this before consensus is given a batch in any other way than by `_send`. The sink's
+        `add` extends whichever batch it got last, which would then be the wrong one.
+        """
         self.reclaim()
         self._growing = None
 
     def gap_seen(self, applied: int) -> None:
-        """Resend once after the log skipped a batch. `applied` is the last one that it took."""
+        """Resend once after the log skipped a batch. `applied` is the last one that it took.
+
+        If batch 5 is lost, the log skips 6, 7 and 8, and each reports `applied` = 4. One resend
+        repairs them all.
+        """
         if self._resent_after != applied:
             self._resent_after = applied
             self.resend()
