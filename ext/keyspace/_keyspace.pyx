@@ -50,6 +50,13 @@ More terms
   says which layout it has. Its *type code* is its number in snapshots.
 - In a sharded cluster, the tracker's *guard* keeps a handler to the keys of one hash slot.
 - A *wide* str has two or four bytes per character in memory; `PyUnicode_KIND` is that width.
+- Expiry has two clocks. A duration, as in `EX 10`, runs on the *log's clock*, which stamps the
+  entries. A date, as in `EXAT`, is on the *wall clock*, which follows the system time.
+- A *tree* is a value of nested dicts that commands address by path.
+- A write handler's *checker* is the Python object that words its errors and warnings, and undoes
+  unstorable changes (`_commands.state.value_check`).
+- `data.put` sets a key without any check, packing or report to the tracker. `data.live` looks one
+  up without a report. `kind_of` is an object's exact type.
 - `sizes` holds the limits from `_base/thresholds.py`. `_nothing` stands for no key or no value.
 
 Threads
@@ -188,6 +195,17 @@ cdef class Keyspace(GrowingDict):
     After `pack`, it stores wide strings and rarely used collections in packed form, and unpacks
     them on access. The packed form is visible only through explicit calls such as
     `dict.get(keyspace, key)`.
+
+    The methods call the tracker in this order:
+
+    - Before a lookup, `use_key` or `use_all_keys` applies the guard. In a write handler it also
+      removes expired keys, which is all that `expire` does.
+    - Before a change, `check_change` raises unless the running code may write. `guard.change` only
+      checks the slot, and tells a running move of that slot to copy the key again.
+    - Afterwards, `note_fetch` or `note_write` reports the access, if anything `is_recording`.
+
+    Before the program gets a container, `expose` decodes its raw texts. Before a write gets one,
+    `grow_value` does a step of resizing it. `_raw_count[0]` is the number of raw texts that exist.
     """
 
     cdef KeyTracker tracker
@@ -369,6 +387,7 @@ cdef class Keyspace(GrowingDict):
 
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
+            # `needs_value` is true if a handler, digest or watch must see the real container.
             if new_kind is None or self.warm_max < 0 or self.tracker.needs_value(key):
                 return None
             return open_view(self, key, None, _codes[new_kind], words, True)
@@ -503,7 +522,9 @@ cdef class Keyspace(GrowingDict):
         """
         cdef KeyTracker tracker = self.tracker
         cdef bint is_held = tracker.holds(items)
-        if not tracker.stored.tracks_holds:  # older levels go by the key
+        # Levels below 10 do not record which lists are held. We note the keys whose deques were
+        # handed out instead, and from level 9 on (`keeps_long_lists`) those count as held.
+        if not tracker.stored.tracks_holds:
             if not is_short_list(items):
                 tracker.notes.note_long_list(key)
             elif tracker.notes.had_long_list(key):
@@ -516,6 +537,7 @@ cdef class Keyspace(GrowingDict):
 
     cdef object for_loop(self, object key):
         """The value at `key`, as a loop over all values gets it."""
+        # From level 10 on, a write handler's loop fetches each value like any other lookup.
         if self.tracker.tracks_holds():
             return self[key]
         value = self.for_program(key, self.live(key))
@@ -614,6 +636,7 @@ cdef class Keyspace(GrowingDict):
                     self.drop_expiry(key)
                 self.put(key, value)
                 return tracker.notes.note_assignment(key)
+            # This validates the value, and returns what to store, such as an enum's plain value.
             value = tracker.stored.put(self, key, value)
             if how != BY_COMMAND:
                 tracker.hold(value)
@@ -623,6 +646,8 @@ cdef class Keyspace(GrowingDict):
         found = PyDict_GetItemWithError(self, key)
         # Whether two equal decimals are one object differs between nodes, so it must not count.
         same = value if found == <PyObject*> value and not is_tagged_scalar(value) else _nothing
+        # A scalar always counts as a new value. `is_scalar` is false for a bool, so at older levels
+        # True over True passes for a container that is stored back, and keeps the deadline.
         if is_handler and how == BY_SUBSCRIPT and (
             same is _nothing or is_scalar(found)
             or (type(same) is bool and tracker.stored.checker.replaces_booleans())

@@ -11,11 +11,15 @@
 #     digested in full up to (LIMITS)   128   16    8    4    elements
 #     otherwise, at each end (ENDS)       8    1    1    1
 #
-# A digest that starts at the level WHOLE leaves nothing out.
+# A digest that starts at the level WHOLE has no such limits. Even then, an int of over 16 KiB
+# counts only by its ends, and a stream by a summary that differs after every change.
 #
 # Two numbers are mixed by a folded 64-by-64-bit multiplication, as in wyhash. Ordered elements are
-# mixed in order, and unordered ones are summed. No user code runs: built-in containers and their
-# subclasses are walked through the C API, and an unknown object counts by the name of its type.
+# mixed in order, and those of a dict or Python set are summed. A Redis set counts as ordered, since
+# its order decides what SPOP takes, and must be the same on all nodes.
+#
+# We call no method of the program's classes: built-in containers and their subclasses are walked
+# through the C API, and an unknown object counts by the name of its type.
 
 from cpython.pyport cimport PY_SSIZE_T_MAX
 
@@ -99,7 +103,7 @@ cdef enum:
 cdef enum:
     NO_FORM = 0
     FORM_DEQUE = 32  # a list, which is a deque
-    FORM_ITEMS = 33  # a set or stream; `items` lists its members, or a summary
+    FORM_ITEMS = 33  # the list `items` has a set's members, or a stream's summary
     FORM_SCORES = 34  # a sorted set; `scores` maps members to floats, and `entries` sorts them
     FORM_TREE = 35  # a subclass of dict: a tree, or a hash with `field_deadlines`
     FORM_BLOCKS = 36  # a long list, with packed blocks in its middle; it is digested like a deque
@@ -113,7 +117,8 @@ BLOCKS = FORM_BLOCKS
 
 cdef dict _forms = {}
 cdef object _deque_iter = deque.__iter__
-# A long list is a deque that holds only its tail. These slots see nothing but that tail.
+# A long list is a subclass of deque, and the deque itself holds only its tail. These C functions of
+# `deque` bypass the subclass's methods, and so see just that tail.
 cdef GetSize _deque_size = <GetSize> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_length)
 cdef GetItem _deque_get = <GetItem> PyType_GetSlot(<PyTypeObject*> deque, Py_sq_item)
 cdef object _set_iter = set.__iter__
@@ -191,10 +196,10 @@ cdef inline object element_at(object items, Py_ssize_t at):
 
 
 cdef list ends_of(object items, Py_ssize_t count):
-    """The first and the last `count` elements of a deque or long list that has twice as many."""
+    """The first and last `count` elements of a deque or long list with at least twice as many."""
     cdef Py_ssize_t at, tail_size
     cdef list ends
-    if not isinstance(items, deque):  # the slots do not check that
+    if not isinstance(items, deque):  # `_deque_size` and `_deque_get` do not check that
         raise TypeError("only a deque can be registered as a list")
 
     front = items.middle.front if form_of(items) == FORM_BLOCKS else items

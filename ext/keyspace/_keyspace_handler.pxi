@@ -7,6 +7,11 @@
 #     tracker.stored   checks the containers that it has stored or fetched (_keyspace_writing.pxi)
 #     checker          words errors and warnings, and undoes changes (`_commands.state.value_check`)
 #     outcome          gets the digest of its changes (_keyspace_outcome.pxi)
+#
+# The dispatch table holds `WriteHandler.call` in place of the handler. `tracker.enter` switches to
+# the rules for a write handler, under which the keyspace checks and records each access, and
+# `leave` switches back. `tracker.calls` runs the handler's `node.call`s; it is None until one
+# occurs.
 
 
 @cython.final
@@ -40,7 +45,9 @@ cdef class WriteHandler:
         if tracker.rules().is_in_write_handler:
             return self.run(node, words)
 
-        # The handler must not see expired keys that are still waiting to be removed.
+        # An entry removes only so many expired keys, and `is_behind` says that some are left. The
+        # handler must not see them. `prepare_for_handler` removes expired hash fields, and the
+        # tracker asks `expiring` to remove each expired key just before the handler uses it.
         expiring = None
         if tracker.is_behind:
             self.store.prepare_for_handler()
@@ -60,8 +67,8 @@ cdef class WriteHandler:
                 tracker.calls.check_displaced()
         except BaseException as error:
             tracker.leave(outer)
-            # If data have changed, the error must not invite a retry, and should say that they
-            # stay.
+            # If data have changed, `check_error` raises a plain error in place of one that invites
+            # a retry, such as TRYAGAIN. `note_kept_changes` reports that the changes stay.
             if self.end(None, error):
                 self.checker.check_error(error)
                 self.checker.note_kept_changes(error)
@@ -82,6 +89,8 @@ cdef class WriteHandler:
         """
         cdef u64 changes = 0
         cdef StoredContainers stored = self.tracker.stored
+        # This maps each written key to a bool, and each key that was only fetched to its digest at
+        # that time. It is None if the keys were not recorded.
         cdef dict touched = self.tracker.notes.end()
         cdef bint has_written = self.tracker.calls is not None and self.tracker.calls.has_written
         stored.has_written_by_call = has_written
@@ -105,6 +114,8 @@ cdef class WriteHandler:
             # These hold the keys whose containers were assigned, fetched, or marked for a survey.
             if stored.placed or stored.fetched or stored.unsurveyed:
                 stored.handler = self.name
+                # An undo verifies its result against the digests from the time of the fetch. For
+                # keys that were written afterwards, those are in `first_digests`.
                 stored.touched_keys = touched
                 stored.first_digests = self.tracker.notes.first_digests
                 stored.end(self.data, result, error)
@@ -112,13 +123,15 @@ cdef class WriteHandler:
             refusal = unstorable
             raise
         finally:
+            # All handlers of a database share `stored`, so it must be reset even after an error.
             PyDict_Clear(stored.placed)
             PyDict_Clear(stored.fetched)
             PyDict_Clear(stored.lengths)
             if stored.unsurveyed:
                 PyDict_Clear(stored.unsurveyed)
 
-            # The digest comes last, since it must cover the values as they will stay.
+            # Replace members of enums by their values first, since the digest must cover the values
+            # as they will stay. `changes` is 0 if no key has changed.
             if stored.with_enums:
                 stored.store_enums(self.data)
             if touched:

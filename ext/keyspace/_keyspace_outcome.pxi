@@ -14,6 +14,9 @@
 #
 # In this file, `word` alone usually means a digest of 64 bits, and `log` is a list of digests, not
 # the Raft log. A digest at the depth WHOLE leaves nothing out; one at depth 0 samples large values.
+#
+# For each command, `OutcomeHandler.call` opens the outcome. The running code adds to it, and
+# `finish` folds it into the entry's totals. After the entry, `_server.digests` calls `take`.
 
 include "_keyspace_depth.pxi"
 

@@ -8,8 +8,9 @@
 #   be lost; and
 # - it is quick to unpack. Its *cost* is its characters plus `ELEMENT_COST` for each element.
 #
-# This file also has the dict views that unpack values for a loop. `FORM_...` says how each of our
-# value types holds its elements (_keyspace_digest.pxi).
+# This file also has the results of `data.keys()`, `values()` and `items()`; the last two unpack
+# values for a loop. `FORM_...` says how each of our types holds its elements
+# (_keyspace_digest.pxi).
 
 include "packed_cost.pxi"
 
@@ -25,7 +26,7 @@ cdef PyTypeObject* _sorted_set_kind = NULL
 cdef object _long_kind = None
 cdef dict _codes = {}  # type codes by type
 cdef dict _kinds = {}  # types of ours by type code
-cdef int[256] _forms_by_code  # 0 for the type codes that have no view
+cdef int[256] _forms_by_code  # 0 for the type codes that have no `PackedView`
 
 
 def pack_as(kind, int code, /):
@@ -55,7 +56,10 @@ def know_long(kind, /):
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
 def packed_list(list items not None, /):
-    """Pack a block of a long list. Returns the list itself if it would not round-trip."""
+    """Pack a block of a long list.
+
+    Returns the list itself if it costs too much, holds a container, or would not round-trip.
+    """
     cdef Py_ssize_t cost = sizes.packed_cost_max
     # Starting at the greatest depth refuses any nested container.
     return _pack(0, items) if can_pack_all(<PyObject*> items, NESTED_PACKED_MAX, &cost) else items
@@ -75,7 +79,9 @@ cdef inline bint never_packs(PyObject* value) noexcept:
 cdef object unpack(object packed, bint keeps_raw=False):
     """Unpack a value into a new object. With `keeps_raw`, a hash or list may get raw texts."""
     cdef bint is_raw_form = _forms_by_code[(<packed_value*> packed).code] in (IS_DICT, FORM_DEQUE)
-    kept = packed  # the data may drop it: Python 3.10 and 3.11 collect garbage while it is read
+    # Our argument may be borrowed from the keyspace. Up to Python 3.11, an allocation can start the
+    # garbage collector, whose finalizers let other code replace the key and free these bytes.
+    kept = packed
     # The second argument is the depth at which texts may stay raw; 1 means the direct elements.
     code, plain = _unpack(kept, 1 if keeps_raw and is_raw_form else NO_DEPTH)
     kind = _kinds.get(code)
@@ -126,12 +132,16 @@ cdef object packed_plain(int code, object plain):
 
 
 cdef object packed_text(object text):
-    """A text with characters of two or four bytes, packed if that is shorter."""
+    """A text with characters of two or four bytes, packed if that is shorter.
+
+    UTF-8 never needs more than four bytes per character, so only a width of two is measured.
+    """
     cdef Py_ssize_t at, size = PyUnicode_GET_LENGTH(text)
     cdef Py_ssize_t nbytes = size
     cdef const unsigned short* narrow = <const unsigned short*> PyUnicode_DATA(text)
     if PyUnicode_KIND(text) == 2:
-        # Count its UTF-8 bytes. A surrogate (top bits 0x1B) escapes one byte, and counts as two.
+        # Estimate its UTF-8 size: one byte below 0x80, two below 0x800, and otherwise three. A
+        # surrogate (top bits 0x1B) stands for one invalid byte, so its two are an overestimate.
         for at in range(size):
             nbytes += (narrow[at] >= 0x80) + (narrow[at] >= 0x800 and (narrow[at] >> 11) != 0x1B)
         if nbytes >= 2 * size + WIDE_HEAD_BYTES:
@@ -146,7 +156,10 @@ cdef bint is_packed_in_python(object value) except -1:
 
 
 cdef object packed_alone(object value):
-    """Pack a collection that only the keyspace refers to. Returns None if that is impossible."""
+    """Pack a collection that only the keyspace refers to. Returns None if that is impossible.
+
+    The result replaces the stored value. It is a packed value, or a long list with packed blocks.
+    """
     cdef Py_ssize_t cost = sizes.packed_cost_max
     kind = type(value)
     code = _codes.get(kind)
@@ -230,8 +243,8 @@ cdef bint can_pack_all(PyObject* held, int depth, Py_ssize_t* cost) except -1:
 cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
     """Show the garbage collector a keyspace's tracker, deadlines and warm keys, but no entries.
 
-    No value refers back to the keyspace, so no cycle runs through them. This saves a full
-    collection from walking millions of keys.
+    No value refers back to the keyspace, so no cycle runs through them. This saves the garbage
+    collector from walking millions of keys.
     """
     cdef Keyspace shown = <Keyspace> data
     cdef PyObject** parts = [

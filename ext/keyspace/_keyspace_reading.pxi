@@ -128,7 +128,9 @@ cdef class ReadHandler:
     def call(self, node, words, /):
         """Run the handler. Raises RuntimeError if it changed anything."""
         cdef KeyTracker tracker = self.tracker
-        if tracker.digest.is_on or tracker.rules().is_read:  # inside another handler
+        # Inside another read, or a write that is being digested, we leave the digest and the copies
+        # to that outer command, since neither can nest.
+        if tracker.digest.is_on or tracker.rules().is_read:
             return self.run(node, words)
 
         cdef bint is_outermost = tracker.handler is None

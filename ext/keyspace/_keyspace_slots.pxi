@@ -36,7 +36,11 @@ cdef class SlotGuard:
         self.on_change = None
 
     cdef inline bint switch(self, bint is_on) noexcept:
-        """Suspend or resume the checks. Returns whether they were on."""
+        """Suspend or resume the checks. Returns whether they were on.
+
+        Only `node.call` suspends them. It runs a built-in command, whose declared keys are checked
+        before it runs.
+        """
         cdef bint was_on = self.is_on
         self.is_on = is_on
         return was_on

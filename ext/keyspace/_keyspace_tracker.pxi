@@ -114,6 +114,9 @@ cdef class KeyTracker:
         """Let only this thread change the data, and only while `is_in_programs()` is false.
 
         None lifts that restriction.
+
+        The server calls this from the serving thread when the node starts. The program's own tasks
+        and callbacks may run in that thread too, but on one node only, so they must not write.
         """
         self.owner = 0 if is_in_programs is None else PyThread_get_thread_ident()
         self.is_in_programs = is_in_programs
@@ -271,6 +274,7 @@ cdef class KeyTracker:
         self.use_all_keys()
 
     cdef inline int expire(self, object key) except -1:
+        # `notes.expiring` is the store if it had a backlog of expired keys when the handler began.
         if self.is_behind and self.notes.expiring is not None and self.in_write_handler():
             self.remove_expired(key)
         return 0
@@ -312,7 +316,10 @@ cdef class KeyTracker:
         return self.guard.change(what)
 
     cpdef check_update(self, object key):
-        """Raise RuntimeError unless a built-in command may change the value at `key` in place."""
+        """Raise RuntimeError unless a built-in command may change the value at `key` in place.
+
+        Unlike `check_change`, this also passes in READ_IN_WRITE, which every node runs.
+        """
         if not (self.may_change() or self.in_write_handler()):
             self.refuse(key)
 
@@ -359,7 +366,11 @@ cdef class KeyTracker:
         return 0
 
     cdef int note_fetch(self, object key, object value, bint is_digested=True) except -1:
-        """A value is handed out, and may be changed in place."""
+        """A value is handed out, and may be changed in place.
+
+        Scalars are ignored. `is_digested` is false for built-in commands at old levels,
+        whose digests leave out changes in place.
+        """
         if (
             PyUnicode_Check(value) or value is None or PyLong_Check(value)
             or PyFloat_Check(value) or PyBytes_Check(value)
@@ -379,6 +390,9 @@ cdef class KeyTracker:
         if self.tracks_holds():  # each value is reported when the loop reaches it
             return 0
 
+        # Other loops, such as a handler's below level 10, do not report their values one by one. So
+        # we report them in advance: first the watched keys, and then all, unless there are too
+        # many.
         self.listeners.note_fetch_of_all()
         if self.listeners.watched is not None:
             for key in list(self.listeners.watched):

@@ -14,6 +14,13 @@
 #
 # This is the fast path for valid values. `_commands.state.value_check` explains errors, and
 # restores old values.
+#
+# A key is *placed* if the handler has assigned a container to it. The variable `held` is always a
+# container's contents (`contents_of`), and has nothing to do with the lists that a handler holds.
+#
+# Two sizes limit the quick check of a fetched container. Up to `visited_entries_max` (8) entries,
+# it descends into all of them. Up to `saved_entries_max` (64), it still tests the type of each, and
+# the backup has them all. Beyond that, it sees only the `chosen` ones.
 
 cdef enum:
     NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
@@ -271,6 +278,7 @@ cdef class StoredContainers:
         cdef Py_ssize_t size = len(value) if sees_ends else len(held)
         cdef bint is_large = not whole and size > sizes.saved_entries_max
         cdef int kind
+        # A long list keeps elements in packed blocks, and the code below needs a real list.
         if held is value and not is_large and form_of(value) == FORM_BLOCKS:
             held = list(value)
 
@@ -361,6 +369,10 @@ cdef class StoredContainers:
         """Check the stored and fetched containers after the handler has returned or raised.
 
         If one cannot be stored, the checker undoes what it can, and this raises TypeError.
+
+        The steps are: `classify` runs the quick check on each key, the checker gets those that
+        fail, and `check_the_rest` copies shared parts and runs the surveys. `result` and `error`
+        are what the handler has returned or raised; their references must not count as sharing.
         """
         cdef list wrong = None, shared = None
         cdef int found
@@ -508,6 +520,7 @@ cdef class StoredContainers:
         if not self.tracks_holds:
             return
         if source in self.fetched or source in self.placed:
+            # The target counts as fetched, without a backup.
             self.fetched.setdefault(target, None)
         if source in self.unchecked and len(self.unchecked) < UNCHECKED_MAX and is_top_key(target):
             self.unchecked.setdefault(target, set()).update(self.unchecked[source])
@@ -518,6 +531,7 @@ cdef class StoredContainers:
 
     cpdef bint is_as_fetched(self, object key, object value) except -1:
         """Whether a value has the digest that the key's container had when it was fetched."""
+        # A bool in place of the digest means that the key was written, and no digest was kept.
         before = (self.first_digests or {}).get(key, self.touched_keys.get(key))
         return type(before) is int and <u64> before == in_place_digest(value, self)
 
@@ -529,7 +543,11 @@ cdef class StoredContainers:
         return probe.can_store(container, 0, False) and not probe.is_partial
 
     def may_have_changed_others(self, Keyspace data not None, keys, /):
-        """Whether the handler may have changed any key but these."""
+        """Whether the handler may have changed any key but these.
+
+        A key is surely unchanged only if it was merely fetched, still has the same digest, and is
+        small enough for that digest to show every change.
+        """
         for key in self.touched_keys.keys() - set(keys):
             if type(self.touched_keys[key]) is not int or not PyDict_Contains(data, key):
                 return True
@@ -553,6 +571,9 @@ cdef class StoredContainers:
 
         Returns UNSTORABLE if it is, CONTAINER if a part is shared and must be copied, and SCALAR if
         there is nothing to do.
+
+        `is_placed` says that the handler has assigned the container, so that the container itself
+        may be shared. With `is_new`, all of its entries are visited.
         """
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or is_scalar(found) or is_packed(found):

@@ -22,6 +22,17 @@ returns 0 and `Standard.fee` 50, it stays the same when `Student.fee` goes from 
 level 10 on, nodes compare `named_checksum`, which counts each definition under its name.
 
 Agreements hold both checksums, so a change to what counts needs a new level.
+
+`handlers` calls `add_function` for each function of the handler, `add_owner` for the class of each
+object that it is bound to, and then `checksum`. The search relies on these lookups:
+
+    names.resolve(module, node)   the targets that a name refers to, or [] if that is unknown
+    names.origins(variable)       the same for a variable, which may only be imported
+    names.uses(variable)          the places in the program that refer to a variable
+    module.mentions[name]         the names and attributes with that spelling, whatever they mean
+    module.defined_by(node)       the variable that a `def` or `class` binds
+    changes.chain_from            the expressions that begin with a use: `a`, `a.b`, `a.b(c)`
+    changes.receiving_call        the call that has an expression as an argument, or None
 """
 
 from __future__ import annotations
@@ -162,6 +173,7 @@ class Dependencies:
                 else:
                     self._members.append((name, place))
 
+            # With `Plan.__subclasses__()`, code can reach classes that it never names.
             while self._classes and "__subclasses__" in self._attributes:
                 self._searches.append(partial(self._add_subclasses, self._classes.pop()))
 
@@ -192,6 +204,7 @@ class Dependencies:
             if is_wrapped:
                 self._searches.append(partial(self._add_wrapping, module.defined_by(node)))
         elif is_wrapped and (call := changes.receiving_call(module, node)):
+            # A lambda has no name to search for, so its wrapper is the call around it.
             self._add_places([(module, call)])
         self._steps.append(partial(self._add_tree, module, nameless, OWN_CODE))
         self._follow_names()
@@ -204,6 +217,7 @@ class Dependencies:
         self._steps.append(partial(self._add_class, module, node))
         for kind in self._names.lineage(module, node):
             if not isinstance(kind, str):
+                # A statement such as `self.fee = 3`, in any method, counts once `.fee` is used.
                 self._members += changes.own_attributes(*kind)
         self._searches.append(partial(self._add_calls, module.defined_by(node)))
 
@@ -391,6 +405,7 @@ class Dependencies:
         """Count the program's types that an annotation names in strings, as in `list["Order"]`."""
         for node in ast.walk(hint):
             if isinstance(node, ast.Constant) and isinstance(node.value, str):
+                # Take each dotted name: "shop.Order | None" gives "shop.Order" and "None".
                 for dotted in re.findall(r"[\w.]+", node.value):
                     for target in self._names.resolve_text(module, dotted):
                         if isinstance(target, Variable):
@@ -403,6 +418,7 @@ class Dependencies:
         elif isinstance(target, Variable):
             self._add_variable(target, is_read)
         elif target in ANY_MEMBER:
+            # `_follow_names` finds it there, and then counts all members.
             self._attributes.add(target)
         elif target in ANY_MODULE or target.startswith("sys.modules."):
             self._add_module(module)
@@ -521,6 +537,7 @@ class Dependencies:
         if self._names.is_node(variable) or not self._is_new("changes", variable):
             return
         places: list[Place] = []
+        # For a function or class, the pattern skips the modules that only call it, to save parsing.
         is_definition = all(isinstance(binding, DEFINITIONS) for binding in variable.bindings)
         uses = self._names.uses(variable, changes.AFTER_DEFINITION if is_definition else "")
         for other in changes.other_names(uses):

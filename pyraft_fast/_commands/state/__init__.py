@@ -29,7 +29,9 @@ Terms
 - The *level* is the cluster's feature version. It is recorded in the log, and says which release's
   behaviour all nodes follow.
 - A *digest* is a hash of a command's changes, by which nodes notice that they differ. That of a
-  handler or script is also called its *outcome*.
+  handler or script is also called its *outcome*. A *repair* then copies one node's data to the
+  nodes that differ. A digest skips most of a large value, so a later log entry, a *full check*,
+  compares all of it.
 - A *deadline* is a time of expiry in milliseconds. A positive one is on the *log's clock*, which
   stamps the entries and never goes back. A negative one, a *date*, is on the *wall clock*, which
   is `shift_ms` ahead of the log's and follows corrections of the system time.
@@ -56,4 +58,14 @@ What must always hold
 2. A node that has loaded a snapshot behaves like one that has applied the whole log. So a write
    must not depend on anything local, such as a cache or whether a value is packed.
 3. An old entry keeps its effect. Any change to it, even a bug fix, needs a new level in `rules`.
+
+Lookups in `store.data`
+-----------------------
+`data[key]` reports a fetch to the tracker, which can affect digests and break a WATCH. The first
+three of these methods report nothing. They ignore deadlines, and return None for a missing key.
+
+    live(key)           the stored value; a packed collection is unpacked in its place
+    get_unpacked(key)   the value for reading only; it stays packed, so the result may be a copy
+    kind(key)           the type that the value has when it is unpacked
+    keep(key, value)    sets the key without checking the value, and leaves its deadline alone
 """

@@ -59,10 +59,10 @@ class HandlerVersion(NamedTuple):
     1, and handlers are compared by a *fingerprint*, which is a hash of their code. There are four
     kinds, and we use the newest that both sides have. 0 means unknown.
 
-        code           the handler and the helpers that it uses (`_commands.fingerprint`)
-        reach          from level 4 on (`_commands.reach`)
-        source         from level 9 on (`_commands.sources`)
-        named_source   from level 10 on; it also covers which definition has which source
+        code           the handler, and the functions, classes and literal constants that it uses
+        reach          from level 4 on; also covers computed constants, by their source text
+        source         from level 9 on; also covers code that changes the objects that it uses
+        named_source   from level 10 on; also notices if two definitions swap their bodies
 
     `layout` is recorded from level 8 on, and plays no part in comparisons.
     """

@@ -17,7 +17,8 @@ from pyraft_fast._native._keyspace import free_some
 
 BackgroundJob = Callable[[], bool]
 FREED_PER_STEP: Final = 20_000  # elements
-GARBAGE_VALUES_MAX: Final = 256  # values queued for freeing; any more are freed at once
+# After this many values, `free_later` takes no more until all of them have been freed.
+GARBAGE_VALUES_MAX: Final = 256
 
 
 class BackgroundJobs:
@@ -28,13 +29,16 @@ class BackgroundJobs:
     def __init__(self) -> None:
         self._waiting: deque[BackgroundJob] = deque()
         self._garbage: list[object] = []
-        self._garbage_count = 0  # values queued since `_garbage` was last empty
+        # The values queued since `_garbage` was last empty. Its length does not tell how many are
+        # left, because freeing a value pushes its parts onto that list.
+        self._garbage_count = 0
         self.wake: Callable[[], object] | None = None
 
         # Maps each index of a machine that is still being built to the name of its table.
         self.indexing: dict[object, str] = {}
-        # True while the running read may return a future, and compute its answer in a job. DUMP
-        # does that for a large value.
+        # `_server.clients.long_reads` sets this while it runs a read that may return a future, and
+        # compute its answer in a job. DUMP does that for a stream. It is false elsewhere, as in a
+        # transaction, which needs the answer at once.
         self.may_answer = False
 
     def add(self, job: BackgroundJob) -> None:
@@ -48,7 +52,7 @@ class BackgroundJobs:
     def free_later(self, value: object) -> None:
         """Keep a large deleted value alive, and free it in steps.
 
-        If nobody runs the jobs, or too many values are waiting, this does nothing. The value is
+        If nobody runs the jobs, or GARBAGE_VALUES_MAX is reached, this does nothing. The value is
         then freed as soon as the caller drops it.
         """
         if self.wake is not None and self._garbage_count < GARBAGE_VALUES_MAX:

@@ -236,7 +236,10 @@ class Executor:
         raise NotImplementedError
 
     def capture(self, write: Callable[[], object]) -> list[StoreChange]:
-        """Run a write as `run` would, but between batches. Nobody else gets to see its changes."""
+        """Run a function as a write, and return its changes without storing them.
+
+        Migrations use this between batches. Unlike with `run`, later calls do not see the changes.
+        """
         raise NotImplementedError
 
     def watch_unknown(self) -> None:
@@ -251,7 +254,7 @@ class Executor:
         return False
 
     def abort(self, error: RaftException) -> Result:
-        """Clean up after a call that did not return, and make `error` its result."""
+        """Make `error` the result of a call that was interrupted or refused, and clean up."""
         raise NotImplementedError
 
     def end(self) -> tuple[bool, int]:
@@ -267,7 +270,7 @@ class Executor:
         raise NotImplementedError
 
     def store(self, changes: list[StoreChange]) -> None:
-        """Store the changes of one call."""
+        """Store the changes of one call. A change set uses this in place of `apply`."""
         raise NotImplementedError
 
     def answer(

@@ -182,6 +182,8 @@ class Databases(Generic[StoreT]):
             return run(store)
 
         part = _Part(name_in(name, number), lambda node, words: run(store))
+        # `command.function(node, words)` runs the part, and leaves the digest of its changes with
+        # the store's tracker for `take_touched`. Our part ignores both arguments.
         command = DigestedCommand(part, store.tracker, store.data, store.deadlines)
         result: T = command.function(None, None)
         return result
@@ -198,6 +200,8 @@ class Databases(Generic[StoreT]):
         """Remove every key that clients can reach."""
         self.change(0, "flushall", lambda store: store.flush(frees_later))
         for other in self.selectable():
+            # Skip empty stores. Other nodes may not have created them, and would lack their
+            # digests.
             if other.number and (other.data or other.deadlines):
                 self.change(other.number, "flushall", lambda store: store.flush(frees_later))
 
@@ -205,6 +209,8 @@ class Databases(Generic[StoreT]):
         """Return and reset the digests of all stores, as alternating command names and digests.
 
         The stores are sorted, because nodes may have created them in different orders.
+
+        The server calls this after an entry that it has chosen to digest (`is_digesting`).
         """
         log = self._main.tracker.digest.take()
         others = {
@@ -221,6 +227,7 @@ class Databases(Generic[StoreT]):
         for store in self.others():
             removed = store.remove_due(count_max)
             count_max -= removed
+            # Database 0 keeps the total for all stores, which goes into the digests.
             self._main.removed += removed
 
     def next_deadline_ms(self) -> int | None:

@@ -4,7 +4,7 @@ A handler that fetches a dict of 100,000 records may change any of them. Looking
 each call would be too slow, so the check and the digest that follow a handler see only a few. A
 difference between nodes, or a value that cannot be stored, could hide in the rest.
 
-So the key is noted in `StoredContainers.unchecked`, and `_server.digests.check_scheduler` later
+So the key is noted in `tracker.stored.unchecked`, and `_server.digests.check_scheduler` later
 proposes a log entry with such keys. For each of them, every node then
 
 - digests the whole value, so that the nodes can be compared,
@@ -13,6 +13,8 @@ proposes a log entry with such keys. For each of them, every node then
 
 The noted keys and the faults are local to a node, and are in no snapshot. So the entry's digest
 must depend only on its words and the data.
+
+Sizes and costs are counted in *values*: the elements of a container at all depths.
 """
 
 from __future__ import annotations
@@ -83,7 +85,10 @@ class FullChecks:
         name = name_of(store, key)
         handlers = sorted(filter(None, store.tracker.stored.unchecked.pop(key, ())))
         suspects = f" after {', '.join(handlers) or 'a handler'}"
+        # The constructor does the walk, and replaces the enums. If it gives up, at the limit or at
+        # a cycle, `check.values` exceeds VALUES_MAX and `check.digest` is 0.
         check = FullCheck(store.data, key, VALUES_MAX)
+        # Nodes compare only the number, so the name may hold this node's own list of handlers.
         self._outcome.add_check(f"{FULL_CHECK} of {name}{suspects}", mix(digest(key), check.digest))
 
         cost = KEY_COST + min(check.values, VALUES_MAX)
@@ -136,6 +141,7 @@ class FullChecks:
         is_storable = partial(storable_with_enums, surveys=store.tracker.stored.surveys)
         for key, value in list(dict.items(store.data)):  # packed values can all be stored
             if fault := snapshot_fault(value):
+                # This changes the value in place. It starts at depth 0, with no outer containers.
                 prune_value(value, is_storable, 0, ())
                 name = name_of(store, key)
                 logger.error("%s: %s; it was removed to allow a snapshot", name, fault)

@@ -29,15 +29,19 @@ KEPT_CHANGES: Final = (
     "raised {0} after it had changed data, and those changes were kept. Check first and then "
     "change, or return the error instead of raising it if the changes are meant to stay"
 )
+# A list or dict that is stored in two places is copied. In a small value that happens as soon as
+# the handler ends, with this warning.
 STORED_TWICE: Final = (
     "put one list or dict into two places, one of them in {0}. The node has copied it, but in a "
     "large container that copy comes too late, and a change reaches both places. Store "
     "copy.deepcopy(part) instead"
 )
+# In a large value, only the later full check makes the copy. Other writes may have run in between.
 SHARED_PART: Final = (
     "has used {0}, in which a list or dict was also held elsewhere. It is a copy now, but a change "
     "in the last moments may have reached both places. Store copy.deepcopy(part) instead"
 )
+# The handler has called the Python function of a built-in command directly, without `node.call`.
 REPLACED_LIST: Final = (
     "changed a list after a command's function had replaced it, so that change was not stored. "
     "Run the command with node.call, or fetch the list from node.data again"
@@ -50,6 +54,7 @@ TUPLE_ARGUMENT: Final = (
     "was called with a tuple, which a write gets as a list. Pass a list, and write "
     "tuple(words[{0}]) in the handler if it needs one"
 )
+# A handler is registered with pyraft's flags: 'r' for a read, and 'we' for a write.
 INNER_WRITE: Final = (
     "sent the write {0!r} to its own node, which refused it. In a handler with the flags 'we', "
     "write node.call({0!r}, ...)"

@@ -1,9 +1,10 @@
 """The record of repairs, and the commands that they have suspended. Both are replicated state.
 
 A handler that is not deterministic leaves different data on different nodes. A *repair* ends that:
-a log entry declares whose data count, and the other nodes load them (`_server.repair`). The next
-call would cause another repair, so the command is *suspended*: all nodes refuse it until its code
-changes, or an operator sends RAFT.REPAIR RESUME.
+a log entry declares whose data count, and the other nodes load them (`_server.repair`). Further
+calls could cause one repair after another, so the command can be *suspended*: all nodes refuse it
+until its code changes, or an operator sends RAFT.REPAIR RESUME. `Repairs.record` decides on that.
+The dispatch table and the commands that run scripts ask `refusal`.
 
 A command may differ only because a rolling restart is changing a setting that it reads. So a
 suspension records the two *sides* of the difference, with the time at which each node had started:
@@ -36,14 +37,19 @@ RESUME: Final = "resume"  # the name of the entry that ends one suspension
 RECORD: Final = "repair:record"  # the named store with the count of repairs, and the suspects
 SUSPENDED: Final = "repair:suspended"  # the named store with a `Suspension` for each command
 SUSPENDED_MAX: Final = 1000  # with more suspensions, the oldest one ends
-SUSPECT: Final = "differed "  # the key "differed pay" in RECORD holds the time when `pay` did
+# A prefix of keys in RECORD: "differed pay" holds the time at which `pay` became a suspect.
+SUSPECT: Final = "differed "
 RECURS_MS: Final = 3_600_000  # a command that differs twice within this time is suspended
 SCRIPTS: Final = ("script ", "function ")  # how the names of Lua code begin
 Side: TypeAlias = dict[str, int]  # when each of its nodes had started, in ms by its own clock
 
 
 class Suspension(NamedTuple):
-    """The code that a command had when it differed, and from level 10 on where it differed."""
+    """The stored record of a suspended command.
+
+    `code` identifies the version that differed; it is the result of `Repairs._code_of`. `sides` has
+    the two sets of nodes that disagreed, and is empty below level 10.
+    """
 
     code: str
     sides: Sequence[Side]
@@ -66,7 +72,8 @@ class Declaration(NamedTuple):
     deadline_ms: int
     nid: str
     at: int
-    # That node's accumulated digests up to that entry. A node that had others must load its data.
+    # The running totals of the digests on node `nid` at entry `at`. Each node compares its own
+    # totals with them, and must load the declared data if they differ.
     sums: list[int]
     is_majority: bool  # true if a majority of the nodes had those data
     culprit: str  # the handler or script that differed, FULL_CHECK or ""; see `Repairs.record`
@@ -103,6 +110,7 @@ def nothing_to_accept() -> NoReturn:
 class Repairs:
     """Reads and changes the stores RECORD and SUSPENDED.
 
+    `clear`, `prune` and `resume` carry out the subcommands of RAFT.REPAIR with those names.
     `_server.repair` sets `on_entry`, which is called for each repair, and `accept`.
     """
 
@@ -128,6 +136,10 @@ class Repairs:
         If no majority had the same data, the command is suspended at once. Otherwise it becomes a
         suspect, and is suspended if it differs again within `RECURS_MS`. The handlers that a full
         check names get that second chance too, since only one of them may be to blame.
+
+        Below `rules.RECURRING_DIFFERENCES`, any named culprit is suspended at once; the declaring
+        node names none there if it has a majority. FULL_CHECK is no command, and is never
+        suspended. We note its time because older levels pause the full checks after such a repair.
         """
         self._put(RECORD, "count", declaration.number)
         self._put(RECORD, "last", declaration.text)
@@ -158,7 +170,7 @@ class Repairs:
         return self.has_differed(name, self._databases.enter(0).now_ms - RECURS_MS)
 
     def has_differed(self, name: str, since_ms: int) -> bool:
-        """Whether a command has caused a repair after that time, without being suspended."""
+        """Whether a command became a suspect after that time. It may have been suspended since."""
         at = self._get(RECORD, SUSPECT + name)
         return at is not None and int(at) > since_ms
 
@@ -207,7 +219,10 @@ class Repairs:
     def _code_of(self, name: str, with_source: bool = True) -> str:
         """A text that changes when a handler's agreed version does, in any handler table.
 
-        For a script it is always "[]". An edited script has another SHA-1, and so another name.
+        Without `with_source`, it omits the fingerprint that level 9 added.
+
+        For Lua code it is always "[]". Its names are "script SHA" and "function NAME of SHA", so an
+        edit gives it a new name, which is not suspended.
         """
         agreed = self._databases.enter(0).agreement.commands
         versions = []
@@ -220,6 +235,7 @@ class Repairs:
                     (meaning if with_source else meaning.without_source()).known_fields()
                 )
             else:
+                # No version is agreed, and `meaning` has the ids of the nodes that lack it.
                 versions.append([*meaning])
         return str(versions)
 

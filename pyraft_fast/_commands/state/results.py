@@ -113,8 +113,9 @@ def error_result(error: RaftException, packed_error: bytes) -> Result:
 
 def wait_result(wait: Any) -> Result:
     """The result of a call that has returned a `Wait`."""
-    # A `share` that the program has named is a tuple. Any other is the text of the call's words,
-    # which every node can rebuild.
+    # Waiting callers with the same `share` compete for the same items (see `LoggedWait`). If the
+    # program has named one, it is a tuple, and we log it. Otherwise it is the text of the call's
+    # words, which every node can rebuild.
     line = wait.share if type(wait.share) is tuple else None
     packed = pack_plain([wait.keys, wait.seconds, wait.otherwise, line])
     return _result([WAIT, packed, []], [], wait)

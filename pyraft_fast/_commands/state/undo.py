@@ -16,6 +16,11 @@ that the container had before. Otherwise the data stay as Python has left them.
 The digest of a large container covers only part of it, and the job may have come from another part.
 There we take back nothing but the unstorable values themselves. The handler's write then ends as if
 its assignment had raised the error.
+
+`ValueChecker.refuse` calls `undo` after the handler has ended. `stored` is the tracker's record of
+that run: `is_as_fetched` compares a value with the digest taken at the fetch, `digests_all_of` says
+whether a digest covers all of a value, and `named` lists the keys of a dict that occur among the
+command's words. After `forget_change`, the write's error no longer says that the change was kept.
 """
 
 from __future__ import annotations
@@ -108,5 +113,7 @@ def put_entries_back(entries: dict[Any, Any], saved: object, named: Iterable[obj
     elif isinstance(saved, dict):
         for name in entries.keys() - saved.keys():
             del entries[name]
-        dict.clear(entries)  # an `ExpiringHash` keeps the deadlines of its old fields
+        # The loop has removed the new fields with their deadlines. Refilling the dict restores its
+        # order. We bypass `ExpiringHash.clear`, so that the old fields keep their deadlines.
+        dict.clear(entries)
         entries.update(saved)

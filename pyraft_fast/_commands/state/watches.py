@@ -5,9 +5,16 @@ because intact watches and their keys are part of the replicated state. A missin
 broken. If there are too many watches, the oldest are dropped and their clients retry.
 
 A key changes when it is set, deleted or given a new deadline. A command that fetches a container
-may also change it in place. A small container is compared with its earlier contents, and a large
-one is assumed to have changed. As in Redis, a write that stores an equal value breaks a watch too,
-by calling `Store.touch`. A read that runs on one node only must never break one.
+may also change it in place, which nobody reports. So we copy the contents at the fetch, and compare
+them later. If `copy_contents` cannot make a reliable copy, we assume a change. A read that runs on
+one node only must never break a watch.
+
+In Redis, an HSET that stores an equal value breaks a watch too. The comparison would miss that, so
+such built-in commands call `Store.touch`. Merely assigning a fetched container back to its key
+counts as a change in place, and is judged by the comparison (`put_back`).
+
+A *watch* is all keys that one client has watched. The server calls `add` when it applies a WATCH,
+and `is_intact` for an EXEC. Breaking a watch means dropping it with `end`.
 
 Each database has its own watches. A watch that spans several must be intact in all of them.
 """
@@ -49,7 +56,10 @@ class Watch(NamedTuple):
 
 
 class WatchEntry(NamedTuple):
-    """A client's watch, with the size of its keys and the databases they are in."""
+    """A client's watch, with the size of its keys and the databases they are in.
+
+    This is no log entry. The client's own node keeps it, in `_server.clients.watches`.
+    """
 
     watch: Watch
     nbytes: int
@@ -83,13 +93,14 @@ def copy_contents(value: Any) -> Any:
 
 
 class Watches:
-    """The watches of all nodes' clients. Loop thread only."""
+    """The watches of all nodes' clients. Only the serving thread may use them."""
 
     __slots__ = ("_before", "_by_key", "_keys", "_size", "_store", "execute", "runs_replicated")
 
     def __init__(self, store: Database, watched: dict[Key, Any]) -> None:
         self._store = store
         self._keys: dict[Watch, dict[Key, None]] = {}  # the oldest first
+        # This is `Store.watched`, so that `Store.touch` can see cheaply that there are no watches.
         self._by_key: dict[Key, dict[Watch, None]] = watched
         self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
         self._size = 0
@@ -112,8 +123,8 @@ class Watches:
             self._add(watch, keys)
 
         if self._size > WATCHES_BYTES_MAX:
-            # A node that has loaded a snapshot lacks the watches that were broken in place. Drop
-            # those here too, so that all nodes have the same size and evict the same watches.
+            # Snapshots omit a watch whose container has changed in place, even if we have not
+            # noticed that yet. Drop those here too, so that all nodes evict the same watches.
             for key in list(self._before):
                 self._compare(key)
         while self._size > WATCHES_BYTES_MAX:
@@ -129,6 +140,7 @@ class Watches:
             known[key] = None
             self._by_key.setdefault(key, {})[watch] = None
         self._size += cost_of(new)
+        # Have the keyspace call `touched`, `fetched` and `put_back` for the keys in this dict.
         self._store.tracker.listeners.watch(self._by_key, self)
 
     def is_intact(self, watch: Watch) -> bool:
@@ -139,7 +151,7 @@ class Watches:
         """
         for key in list(self._keys.get(watch, ())):
             self._compare(key)
-            if not self._store.check_ttl(key):
+            if not self._store.check_ttl(key):  # the key has expired
                 self.end(watch)
         return watch in self._keys
 
