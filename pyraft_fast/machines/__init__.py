@@ -45,6 +45,9 @@ These words recur:
   its *single values*, share one. An item's *name* is the text of its key.
 - A call's *words* are the command's name and its arguments. Python callers *pin* the name to a
   version, as in `orders.add@2`, so that a version with another meaning refuses the call.
+- A *plain handler* is a program's function in the node's table of commands, outside any machine.
+- A *timer* is a stored call of a write, which runs at a set time.
+- *Old logs* were written by early releases of pyraft-fast, in which every node ran each write.
 - A *generated default* comes from a factory such as `uuid4`. Each decoding would make up another
   value, so it must be stored before anybody sees it.
 

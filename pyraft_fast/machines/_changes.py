@@ -11,6 +11,18 @@ valid on every node. Its `number` is the place in this node's buffer. A reader t
 next change has been dropped from the buffer, gets the whole state, and goes on from there.
 
 A condition needs no feed. It is a read that waits, and runs again when the machine changes.
+
+We use the feed in these ways:
+
+    find(position)   the number of the first change after it, or None if some were dropped
+    get(number)      that change, or None if it is not in the buffer
+    next             the number that the next change will get
+    wait(number)     a future that ends when that change may exist; `leave` withdraws it
+    whole(machine)   a copy of the machine's state, with the number of the first change after it
+
+A buffered change, called `record` here, has the item's `view`, its `name`, and its new `stored`
+value, or None if it is gone. `entry` is the log index, and `place` counts the changes in that
+entry.
 """
 
 from __future__ import annotations
@@ -209,7 +221,8 @@ class Changes(Generic[M]):
     def _is_new(self, record: BufferedChange) -> bool:
         """Whether a change comes after the reader's position.
 
-        That position may come from a node that is ahead of ours, so even a new change may not.
+        The reader may have got its position from a node that is ahead of ours. It has then already
+        seen some of the changes that our node has yet to apply, and must not get them twice.
         """
         at = self.position
         return at is None or (record.entry, record.place) > (at.entry, at.place)

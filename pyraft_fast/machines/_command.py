@@ -1,17 +1,29 @@
 """Makes one method of a machine, in all of its versions, look like an ordinary command.
 
-The server knows only handlers: functions of a node and a list of words, with some properties. For a
-method such as `Orders.add`, this module builds that handler and its hooks:
+The server knows only handlers: functions of a node and a list of words, with some properties that
+`mark` attaches. `_machines` creates a `MachineCommand` for a method such as `Orders.add`, and puts
+its `spec()` into the handler table. A write then takes these steps:
 
-- `prepare` checks a new write's arguments on the caller's node, before they enter the log, and
-  fills in generated defaults. A parameter that needs this has an *intake*, an object that does it.
-- `idle` tries a write there, in a *dry run*. One that changes nothing need not enter the log.
-- `waiting` blocks a caller whose method has called `self.wait()`.
+- On the caller's node, the handler's `prepare` hook validates the arguments, and fills in generated
+  defaults. A write may run more than once, and must get the same arguments each time.
+- The `idle` hook may try the write there, in a *dry run* that stores nothing. A write that changes
+  nothing is answered without the log.
+- On the leader, the *executor* (`_execution.executor`) runs it. The `VersionSwitch` picks the
+  `CommandRun` of the active version, which parses the arguments and calls the method.
+- If the method calls `self.wait()`, `waiting` builds the answer that blocks its caller.
 
-These hooks run the program's code, which may hang or crash the node. A remote client would then
-send the same call to the next node, and bring that down too. So remote calls and dry runs go
+A read goes from its handler straight to the `VersionSwitch`, and may wait too.
+
+Reads and both hooks run the program's code, which may hang or crash the node. A remote client would
+then send the same call to the next node, and bring that down too. So remote calls and dry runs go
 through `executor.guard`, which sets a time limit, and refuses a call that has brought down another
 node. A call whose source is PROGRAM comes from this process, and not from a remote client.
+
+A `Method` describes one version of the command. `least` and `most` bound its number of arguments,
+and `more` is its `*args` parameter or None. Each parameter's `read` only turns a word into a value.
+If the type has constraints, validators or the like, the parameter also has an *intake*, whose
+`accept` applies those too. `lineage.mismatch(name, wanted, active)` builds the error for a call
+that needs another version than the active one.
 """
 
 from __future__ import annotations
@@ -80,9 +92,11 @@ class MachineCommand:
             )
             for spelling in self.usual_spellings():
                 self._executor.add_write(spelling, self._switch.find, schema_checksum)
+        # The slow log and MONITOR ask this, to hide arguments such as a `SecretStr`.
         if any(form.traits.has_secrets for method in methods.values() for form in method.forms):
             self._executor.secrets[name] = self._is_secret
 
+        # The versions are in ascending order, so `popitem` takes out the newest.
         earlier = {version: self._handler(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
@@ -118,6 +132,8 @@ class MachineCommand:
         method = self._methods[version]
         newest = self.newest
         count = len(words) - 1
+        # The call has too many arguments for `version`, but not for the newest one. It will work
+        # after the migration, so the error must not say that it is malformed.
         if method.more is None and method.most < count and (newest.more or count <= newest.most):
             raise self._lineage.mismatch(self._name, self._newest_version, version)
 
@@ -127,6 +143,7 @@ class MachineCommand:
         That matters only for records that a coming migration converts. Its converter reads them
         with the old class, and would lose the field.
         """
+        # `shape.steps` are a version's converters, and `step.old` is the type that each one reads.
         later = (release for at, release in self._lineage.releases.items() if at > version)
         steps = [step for release in later for step in release.shape.steps.values()]
         converted = {cls for step in steps for cls in step.old.traits.all_classes}
@@ -141,6 +158,7 @@ class MachineCommand:
 
         def is_plain(parameter: Parameter) -> bool:
             """Whether a word that has the declared class, such as `int`, can skip its parser."""
+            # `prepare` has checked a write's constraints, but only the parser checks a read's.
             return parameter.form.is_simple and (method.is_write or parameter.intake is None)
 
         lineage = self._lineage
@@ -254,14 +272,21 @@ class MachineCommand:
         return answer
 
     def _preparing(self, version: int) -> Callable[[list[Any]], None] | None:
-        """Build the `prepare` hook of a version, or return None if no argument needs one."""
+        """Build the `prepare` hook of a version, or return None if no argument needs one.
+
+        The hook replaces arguments in `words` with their completed form, or raises to refuse the
+        call. An earlier version always has one, since newer callers may send more than it knows.
+        """
         method = self._methods[version]
         is_earlier = version < self._newest_version
         intakes = [parameter.intake for parameter in method.parameters]
         preparation = CallIntake(intakes, method.more.intake if method.more else None)
 
         def prepare(words: list[Any]) -> None:
-            wanted = words[0].partition("@")[2]  # the pinned version; Redis clients send none
+            # `wanted` is the pinned version. Only Python callers send one, so it also tells us
+            # whether the arguments are their data or a Redis client's text. `check_pin` raises
+            # unless the command means the same in that version as in this one.
+            wanted = words[0].partition("@")[2]
             if wanted:
                 self._lineage.check_pin(method, version, int(wanted))
             if is_earlier:
@@ -318,7 +343,10 @@ def waiting(
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
 
-    # With too many items, we wake on any change of their machines. A migration wakes us too.
+    # The server wakes the caller when one of `keys` is signaled. If there are too many items, we
+    # take the key of each machine that the command has used instead (`parts` are their views),
+    # which any change signals. A migration signals `version_key`, since the new version may answer
+    # differently.
     keys = set(transaction.looks)
     if len(keys) > thresholds.awaited_items_max:
         keys = {view.key for view in transaction.parts}

@@ -11,6 +11,13 @@ For `Node(machines=[Orders])`, `Machines.add` does three things:
 - It adds a command such as `orders.add` to the handler table for each read and write.
 
 All machines of a node share one transaction, so a write that calls another machine is atomic.
+
+`Machines` also builds the objects that all machines share. The *executor* runs writes on the
+leader, and stores their results on every node. The *feed* buffers changes for `node.changes`. The
+*registry*, `versions`, holds the lineages and applies the steps of migrations.
+
+The node calls `add` before it starts. Afterwards, `submit_pinned` sends the program's calls, and
+`reading` lets other code look at a machine's state. Throughout, `kind` is a machine's class.
 """
 
 from __future__ import annotations
@@ -64,7 +71,10 @@ class MachineHost(Protocol):
 
 
 def changed_key(kind: type[Machine]) -> tuple[str, str]:
-    """The key that is signaled when a machine changes. It cannot collide with a client's key."""
+    """Return the key on which a blocked caller waits for any change to a machine.
+
+    It is a tuple, so it cannot collide with the Redis keys on which commands like BLPOP wait.
+    """
     return "machine", kind.machine_name
 
 
@@ -83,7 +93,9 @@ class Machines:
         cluster: Callable[[], int] = int,
     ) -> None:
         self._node = node
-        # Changes how machines behave while the cluster, or an old log, is at an earlier level.
+        # While the cluster, or a log that is replayed, is at an earlier level, this object swaps in
+        # the codecs and checks of that level. So we tell it of each command, and the transaction
+        # calls its `enter` whenever the level has changed.
         self._earlier_levels = EarlierLevels(self.find)
         self._transaction = MachineTransaction(
             node.store, rules_of, self._earlier_levels.enter, in_direct_read, cluster
@@ -93,7 +105,8 @@ class Machines:
         node.store.changes.on_replaced = self.feed.replaced
         self._executor = MachineExecutor(self._transaction, self._find_view, lambda: self.versions)
         self.versions: Registry = Registry(self._transaction, self._executor, self._earlier_levels)
-        self._views: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by store and version
+        # For each store's name: its machine's lineage, and the view of each version.
+        self._views: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}
         self._others: dict[int, Any] = {}  # the proxies for `self.other`, by the id of the machine
         self._known: dict[type[Machine], Machine] = {}
         self.methods: dict[str, Method] = {}  # the newest version of each command
@@ -135,8 +148,11 @@ class Machines:
                 )
 
     def _add(self, kind: type[Machine]) -> None:
+        """Create an instance of each version of a class, and register its stores and commands."""
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
         machines = [self._make(shape) for shape in shapes]
+        # A new machine may get its data from the `migrate` of another, and would seem empty until
+        # then. `awaited_by` names that other machine, so that the lineage can refuse early calls.
         lineage = Lineage(
             self._transaction, machines, self.versions.awaited_by, self._earlier_levels
         )
@@ -149,11 +165,14 @@ class Machines:
         """Record through which view each version of a machine sees each of its stores."""
         releases = lineage.releases.values()
         for release in releases:
+            # Each field of timers has a hidden write, which the leader calls when a timer is due.
             self._executor.add_machine(timer.name for timer in release.shape.timers.values())
             self._others[id(release.machine)] = OtherMachine(release.machine)
             for view in (release.machine._fields, *release.tables.values()):
                 self._views.setdefault(view.store_name, (lineage, {}))[1][release.version] = view
-                # With several versions, the view must be chosen anew for each change or expiry.
+                # Changes and expiries must go through the active version's view. With several
+                # versions, we have to look that up each time, so we replace the callback that
+                # `_make` has set.
                 if len(releases) == 1:
                     self._executor.add_sole_view(view)
                 else:
@@ -212,6 +231,7 @@ class Machines:
         tables = {shape.attribute(name): table for name, table in tables.items()}
         for name, table in tables.items():
             table.attribute = name
+        # The class only declares an index. `over` makes a working one for this node's table.
         for name, index in shape.indexes.items():
             vars(machine)[name] = index.over(tables[index.table], name)
         vars(machine).update(
@@ -221,7 +241,8 @@ class Machines:
             _others=partial(self._other, machine_name),
             _random=self._random,
         )
-        # from now on, before each command, since a cached result would go stale
+        # A cache such as a `cached_property` would keep a result after the state has changed. This
+        # has the transaction clear the machine's caches before each command.
         reset_caches(machine)
         return machine
 
@@ -258,6 +279,7 @@ class Machines:
         machine = store_name.partition(".")[0]
         if entry_of(self._transaction.databases, machine).is_frozen:
             raise TryAgain(f"{machine} is read-only while it is migrated")
+        # A value of None deletes an item. No deadlines are set, and no items change position.
         self._executor.store([store_change(store_name, dict.fromkeys(names), {}, ())])
 
     def find(self, kind: type[M]) -> M:
@@ -280,10 +302,13 @@ class Machines:
         lineages = self.versions.lineages
         lineage = lineages.get(kind.machine_name)
         if lineage is None:
+            # The node lacks that machine, so this raises the ConfigError that says how to add it.
             return self.find(kind)
         wanted = kind.machine_version or 1
         transaction = self._transaction
         try:
+            # This raises if the active version is newer than `wanted`, or older than the caller can
+            # work with. In a write, it also raises while a migration refuses that machine's writes.
             machine = lineage.admit_other(lineages[caller], wanted)
             if lineage.conflict:  # the reason why this program cannot use the stored state
                 raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
@@ -325,10 +350,17 @@ class Machines:
         look: Callable[[M], Any],
         patience: tuple[float | None, Any] | None = None,
     ) -> Callable[[], Any]:
-        """A function that runs `look` on a machine like one of its reads.
+        """Return a function that runs `look(machine)` like a read of the machine's newest class.
 
-        It raises TryAgain until all items have this class's version. With `patience`, the arguments
-        of `Machine.wait`, it waits for that version instead, and items are converted on the fly.
+        During a rollout, the state may still belong to an earlier version, which `look` would
+        misread. There are two ways to deal with that:
+
+        - Without `patience`, the function raises TryAgain until the newest class is active, all
+          converted items are in place, and all generated defaults are stored. The status page,
+          RAFT.STATE and `node.changes` use this.
+        - `node.until` passes `patience`, a timeout in seconds and the result to give after it. The
+          function then returns a `Wait`, which blocks the caller, until the newest class is active.
+          From then on, `look` gets converted items as any command does.
         """
         machine = self.find(kind)
         lineage = self.versions.lineages[kind.machine_name]
@@ -338,10 +370,11 @@ class Machines:
             """Raise unless the newest class can read the state now."""
             if patience is not None and lineage.active < release.version:
                 machine.wait(*patience)
+            # `converting` names the tables whose converted items are not all in place yet.
             is_converting = patience is None and bool(lineage.entry.converting)
 
-            # A conflict says why this program cannot use the state. One with an earlier version
-            # does not concern the newest class.
+            # `conflict` is a text that says why this program cannot use the stored state, whose
+            # version is `lineage.version`. If that is an earlier one, so is the class at fault.
             has_conflict = lineage.conflict and lineage.version >= release.version
             if lineage.active != release.version or has_conflict or is_converting:
                 raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")

@@ -142,6 +142,7 @@ class Redactor:
         self._form = form
         self._hides_all = holds_secret(form.codec) or bool(SECRET_NAME.search(name))
 
+        # `release.secrets` names the secret parameters and fields of the whole machine.
         self._secret_names = set(release.secrets)
         for record in form.traits.records:
             aliases = aliases_of(record.cls)
@@ -152,6 +153,7 @@ class Redactor:
                     if record.is_array:  # its fields are shown without their names
                         self._hides_all = True
 
+        # Only a union's codec has `members`. `bare` is a codec without its constraints.
         members = getattr(form.codec, "members", [form.codec])
         self._has_records = any(isinstance(member.bare, RecordCodec) for member in members)
 

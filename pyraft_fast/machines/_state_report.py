@@ -79,6 +79,7 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
         }
 
     shown = reading(shape.kind, state)()
+    # This is the first page of one dict, and more pages follow.
     if len(words) == 3 and shown[fields[0]].get("next"):
         shown[fields[0]] |= _stored(lineages[name], fields[0])
     return json.dumps({"machine": name, "version": shape.version, "fields": shown})
@@ -91,6 +92,9 @@ def _stored(lineage: Lineage, attribute: str) -> dict[str, Any]:
     we would show them. `title` is the store's name. `serial` counts the changes of the catalog
     entry, and lets the tool notice that the types have changed before the backup was taken. With
     `is_raw`, values are stored as they are, and not as msgpack.
+
+    `entry.complete` lists the fields whose items have all their defaults stored. `entry.removed`
+    lists the fields that the class no longer declares, but whose data are still there.
     """
     entry = lineage.entry
     table: StoredDict = vars(lineage.newest.machine)[attribute]
@@ -162,8 +166,8 @@ def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
 def _names(table: StoredDict, start: int, stop: int) -> Iterable[str]:
     """Return the names of the items at the positions from `start` up to `stop`."""
     # `keys_at` jumps to a position, whereas skipping to each page makes a whole listing quadratic.
-    # But it sees only the store, so it would be wrong if this read has changed or may change items,
-    # or if expired ones have yet to be removed.
+    # But it sees only the store. So it is wrong if the command has pending `changes`, or decoded
+    # items that it may have changed (`held`), or if the store still has expired items (`has_due`).
     if table.changes or table.held or table.store.has_due:
         return islice(table.in_order(), start, stop)
     return keys_at(table.data, [*range(start, stop)])

@@ -35,4 +35,11 @@ These words recur:
 - A class has a *version*. During a rolling upgrade, the `earlier` class stays *in charge* and runs
   the commands, until a migration has converted the state. `since=1` promises that a command has
   meant the same from version 1 on, so that calls may cross those versions.
+- A *converter* is a function with `@converts`, which turns one field's old values into new ones.
+- A *hint* is an annotation, and a *constraint* is a condition in one, such as `Gt(0)`. A form's
+  `keep` encodes a value for the state, and its `plain` turns an argument into *plain data*: lists,
+  dicts and scalars. Its `codec` does that work, and its `traits` are facts about the type.
+- `Stored(name="old")` in an annotation lets a renamed field keep the name under which it is stored.
+- A parameter's `read` turns a word into a value. If the type needs validation, the parameter also
+  has an *intake*, whose `accept` does both.
 """

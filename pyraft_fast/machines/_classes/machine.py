@@ -11,8 +11,11 @@
         def find(self, id: str) -> Order | None: ...
 
 A Redis client sends `ORDERS.ADD a pen 3`, the program awaits `node[Orders].add("a", "pen", 3)`.
-For type checkers, a `Command` is a plain method on an instance and returns an `Answer` on the
-class. That is why `node[Orders]` is typed as the class.
+
+Inside a machine, `self.add(...)` returns a bool. From outside, the call returns an `Answer[bool]`,
+a result to wait for. Type checkers cannot rewrite each method's return type for a proxy. So we tell
+them that `node[Orders]` is the class itself, and that a `Command` returns an `Answer` when it is
+looked up on the class.
 """
 
 from __future__ import annotations
@@ -239,7 +242,11 @@ def read(
 def read(
     method: Any = None, /, *, waits: bool = False, since: int | None = None, internal: bool = False
 ) -> Any:
-    """A read-only command. It runs on the node that was asked, on current data."""
+    """A read-only command. It runs on the node that was asked.
+
+    By default it is linearizable: it sees every write that was acknowledged before it began. The
+    options mean the same as for `write`.
+    """
     command = partial(Command, is_write=False, waits=waits, since=since, is_internal=internal)
     return command if method is None else command(method)
 
@@ -297,16 +304,16 @@ class Machine:
     """Base of typed state machines.
 
     Annotated names are the state. `dict[K, V]` stores each item by itself, and every other type as
-    one value, which may have a default. Methods marked `@write` and `@read` are the
-    commands, called NAME.METHOD by Redis clients. NAME is the class in lower case, or `name=`.
+    one value, which may have a default. Methods marked `@write` and `@read` are the commands,
+    called NAME.METHOD by Redis clients. NAME is the class in lower case, or `name=`.
 
-    A class may state its `version`, and name the `earlier` ones that it can stand in for while a
-    cluster is upgraded; `converts` and `migrate` carry their state over. `drops` names fields of
-    the previous version whose data are to be deleted, or removed fields of records, as in
-    "tickets[].legacy".
+    A class may state its `version`, and name the classes of its `earlier` versions. While a cluster
+    is upgraded, those go on serving until `converts` and `migrate` have carried their state over.
+    `drops` names fields of the previous version whose data are to be deleted, or removed fields of
+    records, as in "tickets[].legacy".
 
-    `since` is the default for all commands of the class, including inherited ones; see `write`.
-    A command whose meaning has changed later states its own.
+    `since` is the default for all commands of the class, including inherited ones; see `write`. A
+    command whose meaning has changed later states its own.
     """
 
     machine_name: ClassVar[str]
@@ -409,14 +416,20 @@ class Machine:
         """
         nothing = self.__waiting(seconds, otherwise, line)
 
-        # Note the wait, so that a bare `except` cannot swallow it and store half a write. A call
-        # through `other` needs no note, since its savepoint undoes it in any case.
+        # Note the wait, so that it can be raised again if a bare `except` swallows it. Otherwise
+        # half a write would be stored. Inside a call through `other`, we make no note: the
+        # exception undoes that call as it leaves it, so the calling machine may catch it and go on.
+        # A called method that swallows its own wait is not noticed.
         if self._work.savepoint is None:
             self._work.waited = nothing
         raise nothing
 
     def migrate(self, version: int) -> None:
-        """Carry over the state of `version`. Runs once, and sees the results of `converts`."""
+        """Carry over the state of `version`. It sees the results of `converts`.
+
+        It takes effect once, but may run several times, for example in a rehearsal. So it should
+        change nothing outside the machines.
+        """
 
 
 _RESERVED: Final = frozenset(dir(Machine)) | set(Machine.__annotations__)

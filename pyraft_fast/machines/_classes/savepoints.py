@@ -9,6 +9,10 @@ Both machines share one transaction. The outer write succeeds here, so any chang
 before it raised would be stored too. A *savepoint* prevents that, as in SQL. It remembers each item
 as it was when the inner call first touched it. The outer call may hold the same objects, so these
 are restored in place.
+
+`self.other` returns an `OtherMachine`, whose commands go through `_call`. That sets a `Savepoint`,
+runs the method, and calls `roll_back` if it raises or is a read. Nothing is stored before the outer
+command ends, so only the views' pending changes and decoded objects need restoring.
 """
 
 from __future__ import annotations
@@ -42,7 +46,9 @@ class Savepoint:
 
     def __init__(self, transaction: MachineTransaction, is_read: bool) -> None:
         self.outer = transaction.savepoint
-        # An inner read is always undone, so the views must not count on it to store a default.
+        # Whether this call is a read, or runs inside one. A write that decodes an item may make up
+        # a generated default for it, because it also stores that. A read is always undone, so the
+        # views check this flag, and refuse to give it such an item.
         self.is_read: bool = is_read or (self.outer is not None and self.outer.is_read)
         # the saved items, by their view's id and their name
         self._noted: set[tuple[int, str]] = set()
@@ -50,8 +56,9 @@ class Savepoint:
         self._objects: dict[int, Any] = {}
         self._orders: dict[int, tuple[dict[str, Any], list[str]]] = {}
 
-        # The functions that undo the call, to be run in reverse. `assignments` tracks the
-        # assignments to whole dicts, such as `self.orders = {}`.
+        # The functions that undo the call, to be run in reverse. `assignments` tracks assignments
+        # to whole dicts, such as `self.orders = {}`, and is None until the first one. Its
+        # `checkpoint` returns a function that brings back those that have been made so far.
         self._steps: list[Callable[[], Any]] = [
             partial(setattr, transaction, "assignments", transaction.assignments)
         ]
@@ -77,7 +84,11 @@ class Savepoint:
                 self.outer.note(view, name)
 
     def note_order(self, items: dict[str, Any]) -> None:
-        """Save the order of a view's pending changes, before one of them loses its position."""
+        """Save the order of a view's pending changes, before one of them loses its position.
+
+        New items are stored in that order, which becomes their order in the table. If the inner
+        call removes one and then fails, the item must get its old position back.
+        """
         if id(items) not in self._orders:
             self._orders[id(items)] = items, [*items]
         if self.outer is not None:
@@ -179,6 +190,8 @@ class EarlierMachine:
         earlier = shape_of(other.__class__).methods
         for name, method in shape_of(kind).methods.items():
             is_served = method.serves(other.machine_version or 1) and name in vars(other)
+            # The earlier version must know every field that the caller may pass, or it would lose
+            # one.
             if is_served and _fields_of(method) <= _fields_of(earlier.get(name, method)):
                 own[name] = vars(other)[name]
 

@@ -10,6 +10,15 @@ class. It has three parts:
 Much of the code looks for mistakes that would lose data later, such as a list without an
 annotation, which no other node would see. Inspection also changes the class: each field that is not
 a dict becomes a `Field` descriptor, which reads the stored value.
+
+Start reading at `_inspect`, which calls the other sections in turn.
+
+Each annotation is read twice: as a bare `hint`, such as `int`, and as `annotated` or `full`, such
+as `Annotated[int, Gt(0)]`. `bind` fills in the type variables of a generic base class. A
+`ValueType` takes the bound hint, a text for errors (`where`), the hint as it was declared, and the
+bound full annotation. Its `scope` says where to look up quoted names.
+
+A *fingerprint* is a checksum of a function's or class's source, or 0 if that is not available.
 """
 
 from __future__ import annotations
@@ -182,6 +191,7 @@ class Method(NamedTuple):
         parameters. With `is_stored`, which is for timers, a call that skips a parameter or passes a
         keyword-only one gets all remaining defaults too.
         """
+        # Binding is slow, so we skip it for a call that has a valid number of positional arguments.
         if kwargs or self.keywords or not self.least <= len(args) <= (self.most or len(args)):
             bound = self.signature.bind(*args, **kwargs)
             args = bound.args
@@ -207,8 +217,9 @@ class FieldMigration(NamedTuple):
     function: Callable[[Any], Any]
     returns_record: bool  # the function is annotated to return a record
 
-    # The names of the fields in the new type's records, which the migration fills in. If old data
-    # already have such a field, although `old` does not declare it, it must not be lost.
+    # The names of the fields in the new type's records. It is empty here, and `_versions` sets it.
+    # Old data may already have such a field although `old` does not declare it, because another
+    # release has written it. The conversion must not lose that field.
     kept: frozenset[str] = frozenset()
 
 
@@ -225,7 +236,9 @@ class Shape(NamedTuple):
     steps: Mapping[str, FieldMigration]  # by the field that they fill
     table_classes: Mapping[str, Callable[..., StoredDict]]  # the constructor of each table's view
     empties: frozenset[str]  # fields whose default is not declared, but an empty collection
-    implicit: dict[str, ValueType]  # fields without an annotation, which schemas leave out
+    # The fields without an annotation, such as `count = 0`. The catalog does not record their
+    # types.
+    implicit: dict[str, ValueType]
     timers: Mapping[str, Method]  # the hidden writes that run timers, by field
     known_codes: dict[str, tuple[int, int]]  # the cache of `codes`, by command
 
@@ -296,6 +309,7 @@ class Shape(NamedTuple):
 
 def shape_of(kind: type[Machine]) -> Shape:
     """The shape of a machine's class. Raises ConfigError if the class is invalid."""
+    # We look only in the class itself, since a subclass must not inherit its base's shape.
     known = getattr(kind, "__dict__", {}).get("_shape")
     if known is None:
         check_class(kind)
@@ -456,7 +470,12 @@ class StateFields:
                 ) from None
 
     def drop(self, path: str) -> bool:
-        """Note an entry of `drops` such as "tickets[].legacy". False for a whole field."""
+        """Handle an entry of `drops`, which names data to delete. Raises ConfigError.
+
+        For a field of a record, such as "tickets[].legacy", we tell the field's type and return
+        True. "[]" stands for each item of a dict or list. For a whole field of the machine, such as
+        "tickets", we return False, and leave it to the migration.
+        """
         first = re.split(r"[.[]", path)[0]  # the machine's field: "tickets"
         name = self.names.get(first, first)
         rest = path[len(first) :]
@@ -473,7 +492,9 @@ class StateFields:
 
     def _drop_inside(self, form: ValueType, start: str, given: str) -> None:
         """Tell a type to delete the field at the path `given`. `start` is the path to that type."""
-        # A path is not proper if it enters a class from inside that class. For comments whose
+        # The program may abbreviate a path, as with ".at.x" for ".at[0].x". `spellings_of` finds
+        # the full paths that it may mean, and says of each whether `given` is a *proper*, or valid,
+        # way to name it. It is not if it enters a class from inside that class. For comments whose
         # replies are comments, ".replies[].spam" must be written as ".spam".
         spellings = spellings_of(form.codec, given)
         proper = [path for path, is_proper in spellings.items() if is_proper]
@@ -496,6 +517,8 @@ def _table(
     where = f"{kind.__name__}.{name}"
     if get_origin(annotated) is Annotated:
         annotated, *metadata = get_args(annotated)
+        # Items are stored one by one, so a constraint on the whole dict, like `MaxLen`, is never
+        # run.
         if check_of(dict, metadata, is_argument=False):
             logger.warning("%s: only constraints on its keys and values are checked", where)
 
@@ -515,6 +538,8 @@ def _table(
     # as `Path`.
     if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_frozen):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
+    # `stated` lists the fields with a `Stored(name=...)`. An item is found by the text of its key,
+    # which includes the names of the key's fields.
     if keys.traits.stated:
         raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
 
@@ -565,6 +590,8 @@ def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
     earlier = set[type]()
     for base in kind.__mro__[1:]:
         stated = getattr(base, "machine_version", version)
+        # A base is an earlier version if it states another one. A base that states none counts as
+        # version 1 if it has our name, and otherwise as a mixin.
         if stated != version and (stated or getattr(base, "machine_name", "") == kind.machine_name):
             earlier.update(base.__mro__)
     own = [cls for cls in kind.__mro__ if cls not in earlier] if version > 1 else [kind]
@@ -608,6 +635,7 @@ def _steps(
             member.function,
             is_record(hints.get("return")),
         )
+        # This is a set, so that a converter that keeps its field's name counts only once.
         used += {field, source}
 
     for name in used:
@@ -665,6 +693,7 @@ def _is_field_specifier(default: Any) -> bool:
 def _default(kind: type[Machine], name: str) -> Any:
     """A field's default, or NO_DEFAULT."""
     value = inspect.getattr_static(kind, name, NO_DEFAULT)
+    # If a base class has been inspected already, a descriptor has taken the default's place.
     return value.default if isinstance(value, Field | ImplicitField) else value
 
 
@@ -845,6 +874,8 @@ def _unless_renumbered(kind: type[Machine], name: str, method: Method) -> Method
         version = cls.machine_version or 1
         if old is not None and last < version < kind.machine_version and method.serves(version):
             for other, sent in old.numbers.items():
+                # Both versions have a member of this name, but with different numbers. They are
+                # sets because several enums of one command may have such a member.
                 if sent and numbers.get(other) and sent.isdisjoint(numbers[other]):
                     last = version
                     member = other

@@ -15,6 +15,19 @@ an hour, `_due` adds an hour to the stored time.
 
 A timer may outlive the release that set it. Its arguments are stored as plain data, and are checked
 again by the release that runs it.
+
+A timer passes through `TimerTable` in this order:
+
+    after, at    a write stores it
+    earliest     the leader's *scheduler* asks which timers are next
+    fire         the hidden write, which `firing` makes, runs or postpones it
+
+While it waits, a new release may pass it through `checked` or `completed`. `misfits` and `orphans`
+find the timers that the release could not run.
+
+`store.wall_ms` is the calendar time of the running command, and `store.now_ms` is its time by the
+log's steady clock. Holds are replicated outside the table. `holds_of` returns their names, among
+which ALL stands for a hold on every timer.
 """
 
 from __future__ import annotations
@@ -106,7 +119,12 @@ class Timers(Mapping[Any, Timer], Generic[M]):
 
 @Timers.register
 class TimerTable(StoredDict):
-    """The implementation of `Timers`. `methods` are the machine's, by their names in its class."""
+    """The implementation of `Timers`. `methods` are the machine's, by their names in its class.
+
+    The base class is the view of an ordinary table, whose keys have the form `names`, and whose
+    values have `form`. It calls `name_of` for a key's stored text, `kept` to encode an item, and
+    `touched` once changes are stored.
+    """
 
     def __init__(
         self,
@@ -127,6 +145,9 @@ class TimerTable(StoredDict):
             if any(form.traits.has_secrets for form in method.forms)
         }
 
+        # Each index sorts the timers by the named fields. A query takes a low and a high bound,
+        # both inclusive. A bound may give only the first field, and then covers all values of the
+        # second.
         self._by_due: Index[Timer] = Index(store_name, "due").over(self)
         self._by_clock: Index[Timer] = Index(store_name, "clock", "due").over(self)
         self._by_command: Index[Timer] = Index(store_name, "command", "failures").over(self)
@@ -156,6 +177,7 @@ class TimerTable(StoredDict):
         return str(self.transaction.store.shift_ms)
 
     def _correction(self, clock: str) -> timedelta:
+        """Return how far the wall clock has been set forward since `clock`, or zero for ""."""
         return clock_correction(clock, self.transaction.store.shift_ms)
 
     def _due(self, timer: Timer) -> datetime:
@@ -212,7 +234,9 @@ class TimerTable(StoredDict):
             words = method.words(args, kwargs, is_stored=True)[1:]
             self._arguments(command, words)  # a mistake shows now, and not when the timer is due
 
-            # Records in the arguments keep the fields that only another release knows.
+            # The write may pass on a record that it has fetched with unknown fields. The object
+            # does not hold those, but the transaction remembers them, and `restore` adds them to
+            # its data. `decode(encode(...))` makes a deep copy, in the form that stored data have.
             if transaction.has_unknown:
                 bound = method.signature.bind(*args, **kwargs)
                 bound.apply_defaults()
@@ -276,6 +300,7 @@ class TimerTable(StoredDict):
         if not isinstance(timer, Timer):
             raise CommandError(f"it must return a Timer, not {type(timer).__name__}")
         _check_due(timer)
+        # Without the write, we have no types to check against. `orphans` reports such timers.
         if timer.command not in self._writes:
             return timer
 
@@ -300,7 +325,12 @@ class TimerTable(StoredDict):
         return timer
 
     def completed(self, stored: bytes) -> bytes:
-        """Fill in the defaults of the records in a timer's arguments. Raises CommandError."""
+        """Fill in the defaults of the records in a timer's arguments. Raises CommandError.
+
+        When a release adds a field, its default is stored in all records, so that a later change of
+        the default cannot change them. The table's own type sees only plain data in the arguments,
+        so they need this extra step. It returns `stored` itself if nothing was missing.
+        """
         timer = decode(stored)
         unknown = UnknownFields()
         command = timer["command"]
@@ -327,6 +357,7 @@ class TimerTable(StoredDict):
         timer = self.get(key)
         if timer is None or not _ms(self._due(timer)) == due_ms <= self.transaction.store.wall_ms:
             return False
+        # `command` is empty in calls from below level 6, which do not name it.
         if command not in ("", timer.command) or self._is_held(key):
             return False
 
@@ -346,6 +377,7 @@ class TimerTable(StoredDict):
             arguments = self._arguments(timer.command, timer.arguments)
             method = self._writes[timer.command]
             for form, at in _with_records(method, timer.arguments):
+                # If the command stores this record, its unknown fields must be stored too.
                 self.transaction.note_unknown(form, timer.arguments[at], arguments[at])
             check_finished(self._functions[timer.command](machine, *arguments))
         # To the leader, this error means an outage, so it would retry the timer at once. As a
@@ -363,7 +395,8 @@ class TimerTable(StoredDict):
     def earliest(self, now_ms: int, count: int) -> list[list[Any]]:
         """Return the arguments for `fire` of up to `count` timers, the earliest first.
 
-        Some may not be due yet. They tell the caller how long it can sleep.
+        Each is `[key, due_ms, "", command]`, where "" means no error. Some may not be due yet at
+        `now_ms`, a calendar time. They tell the caller how long it can sleep.
         """
         holds = holds_of(self.transaction.databases)
         if ALL in holds:
@@ -381,7 +414,8 @@ class TimerTable(StoredDict):
                     break
             calls += [[key, _ms(self._due(self[key])), "", self[key].command] for key in keys]
 
-        # Sort by time and then by key. Below level 6, the hidden write takes only those two.
+        # Below level 6, `names_timers` is false, and the hidden write takes only the key and the
+        # time. `call[1::-1]` is `[due_ms, key]`, so timers of one instant run in the order of keys.
         end = None if self.transaction.rules.names_timers else 2
         return [call[:end] for call in sorted(calls, key=lambda call: call[1::-1])[:count]]
 
@@ -527,6 +561,7 @@ def _refuse_renamed(command: str, record: Record) -> None:
     ]
     for (name, data), (field, inner) in product(record.unknown.items(), lacking):
         with suppress(msgspec.ValidationError):
+            # This raises, and so moves on to the next pair, unless the data fit the absent field.
             inner.lift(decode(encode(data)), STORE)
             raise CommandError(
                 f"{command} got a {codec.cls.__name__} with {name!r}, but without {field.name!r}. "

@@ -26,4 +26,15 @@ These words recur:
   brought down another node, so that a client's retries cannot bring down all of them.
 - The transaction's *tracker* watches the node's Redis keys. Between `begin_machine_write` and
   `end_machine_write`, they cannot be changed, since only this node would see the change.
+- A *batch* is a group of calls that one node has sent to the leader together.
+- To *parse* an argument is to turn its word into a value of the parameter's type.
+
+A node has one transaction (`_state.transaction`), which each command takes through these steps:
+
+    begin     opens it. The method then works on decoded copies of the items that it uses
+    settle    encodes those copies again, and returns whether there is anything to store.
+              It raises if a value does not fit its type
+    commit    appends the changes to `captured`, or stores them at once if that is None.
+              This is not Raft's commit, which comes later for captured changes
+    end       closes it, and drops the copies and any changes that were not committed
 """

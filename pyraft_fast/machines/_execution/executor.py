@@ -7,6 +7,20 @@ and `run` adds the call's own changes for the next one.
 Once a result is committed, `store` writes it through the store's *view*, which also updates the
 indexes and the change feed. That needs none of the program's code, not even the machine's class. So
 a node with an older program can still apply the log.
+
+A call's changes are a list with one `StoreChange` for each store. That has these attributes:
+
+    items        the new stored values by name, with None for a deleted item
+    deadlines    the new times at which items expire
+    removed      the names that the call has deleted, even if it has set them again afterwards
+    is_cleared   all earlier items are to be deleted first. Only a change from the log has this
+
+A *delta* is the shortened form in which the log carries such a change. A `Result` has a call's
+answer and deltas, or its error, or its request to wait. It comes out of the log as a
+`LoggedResult`.
+
+Besides writes, the pipeline runs one command of our own, COMPUTED_STEP. That is the *switch*, the
+step of a migration that puts a machine's next version in charge.
 """
 
 from __future__ import annotations
@@ -57,7 +71,8 @@ from pyraft_fast.protocol.replies import as_data
 # A `PackedAnswer` is an answer that is already msgpack. It has only values that the Redis protocol
 # can carry, so up to this size it needs no check.
 SENDABLE_BYTES: Final = 1 << 20
-CAPTURED_CALLS_FIRST: Final = 1 << 62  # a number that the calls in the pipeline never reach
+# `capture` adds this to its count of calls. The count in the pipeline never gets so high.
+CAPTURED_CALLS_FIRST: Final = 1 << 62
 
 # Finds the version of a write that is in charge; see `VersionSwitch.find`.
 FindRun: TypeAlias = Callable[[Words], CommandRun]
@@ -71,6 +86,9 @@ class MachineExecutor(Executor):
 
     `find_view` returns the active version's view of a store, if this program has one. `get_steps`
     returns the object that runs migrations, which is built from this executor and so comes later.
+
+    The base class has the attributes that the server reads: `schema_checksums`, `timer_writes`,
+    `idle` and `guard`.
     """
 
     def __init__(
@@ -85,6 +103,7 @@ class MachineExecutor(Executor):
         self._find_view = find_view
         # The views of the machines that have only one version, by the name of their store.
         self._sole_views: dict[str, StoreView] = {}
+        # By each usual spelling of a write's name, such as "shop.buy", "SHOP.BUY" or "shop.buy@2".
         self.writes: dict[str, FindRun] = {}
         self._get_steps = get_steps
         self._rng = SeededRandom(0)
@@ -131,10 +150,12 @@ class MachineExecutor(Executor):
         running_loop.hidden.hide()  # methods must not see this thread's event loop
 
     def end(self) -> tuple[bool, int]:
-        """Finish a batch, and say for how long its results hold.
+        """Finish a batch, and say at which times its results are valid.
 
-        Returns whether its calls dealt with deadlines, and the time at which the first item that
-        they saw expires, or 0.
+        Suppose that a call has seen an item that expires at 12:00:05. Its result is wrong in a log
+        entry with a later time, so the pipeline must then run the batch again. We return whether
+        the results depend on the time in this way, and the earliest deadline of the items that the
+        calls saw, in milliseconds, or 0 if there is none.
         """
         running_loop.hidden.restore()
         self._watches_unknown = False
@@ -197,7 +218,11 @@ class MachineExecutor(Executor):
         return answer_result(answer, changes, deltas)
 
     def capture(self, write: Callable[[], object]) -> CallChanges:
-        """Run a write between batches, and return its changes. No later call sees them."""
+        """Run a write between batches, and return its changes. No later call sees them.
+
+        Migrations use this to rehearse the program's `migrate`, and to run a large one. The write
+        sees only the stored state, without any changes in flight.
+        """
         transaction = self._transaction
         store = transaction.store
 
@@ -220,7 +245,13 @@ class MachineExecutor(Executor):
         return changes
 
     def watch_unknown(self) -> None:
-        """Until `end`, look out for unknown fields. A result that meets any must be dropped."""
+        """Until `end`, note whether a call meets unknown fields.
+
+        The pipeline asks for this if another node has a newer program. Our older code could lose a
+        field that only the newer one declares, for example by building a new record from an old
+        one. So if `has_met_unknown()` is true after a call, the pipeline drops the result, and has
+        that node run the batch.
+        """
         self._watches_unknown = True
         self._has_met_unknown = False
 
@@ -240,6 +271,7 @@ class MachineExecutor(Executor):
         """Clean up after an interrupted call, and make `error` its result."""
         self._transaction.captured = None
         self._transaction.end()  # the interruption may have struck while it cleaned up
+        # We cannot know whether `_compute` has got as far as ending the write itself.
         with contextlib.suppress(RuntimeError):
             self._transaction.tracker.end_machine_write()
         return error_result(error, pack_error(error))
@@ -249,6 +281,8 @@ class MachineExecutor(Executor):
     def apply(self, words: list[Any], result: LoggedResult) -> None:
         """Store the committed result of a call or of a migration's step."""
         if words[0] == COMPUTED_STEP:
+            # The switch gets a function that stores the changes, so that it can choose the moment.
+            # Cython compiles `store` to a C method, and `getattr` gives us its Python form.
             values = None if result.is_error else result.value()
             store = getattr(self, "store")  # noqa: B009 - a cpdef method
             self._get_steps().finish_switch(words, values, partial(store, result.changes))
@@ -256,6 +290,7 @@ class MachineExecutor(Executor):
             self.store(result.changes)
 
     def store(self, changes: CallChanges) -> None:
+        """Store one call's committed changes, and update the indexes and the change feed."""
         for change in changes:
             view = self._sole_views.get(change.store_name)
             if view is None:
@@ -276,7 +311,12 @@ class MachineExecutor(Executor):
                 derived.update(change.items)
 
     def _store_through(self, view: StoreView, change: StoreChange) -> None:
-        """Load a change into a view, as if a call had just made it there, and commit it."""
+        """Load a change into a view, as if a call had just made it there, and store it.
+
+        We fill the view's pending `changes`, `removed` and `deadlines`. `view.take` then writes
+        them to the store, and tells the indexes, the feed and blocked callers. `view.forget`
+        empties them again, so that the next command starts clean.
+        """
         databases = self._transaction.databases
         try:
             if change.is_cleared:  # the call has removed all earlier items
@@ -286,6 +326,7 @@ class MachineExecutor(Executor):
             if len(change.items) > 2:
                 warm_names(view.data, change.items)  # only prefetches memory, for speed
             for name, stored in change.items.items():
+                # A stored value is a scalar or msgpack bytes, so a list can only be a patch.
                 is_patch = type(stored) is list
                 if is_patch:
                     stored = apply_patch(get_untracked(view.data, name), stored)
@@ -316,10 +357,12 @@ class MachineExecutor(Executor):
         is_awaited: bool,
         keeps_types: bool,
     ) -> object:
-        """Return the answer in a call's result, which may be an error or a `Wait`.
+        """Return the answer in a call's result: a value, an error, or a `Wait` if the call blocks.
 
-        `error` is the original exception, if the call ran on this node. `is_awaited` says that its
-        caller is on this node. With `keeps_types`, a value stays a `PackedAnswer`.
+        `error` is the original exception, if the call ran on this node. Otherwise we rebuild it
+        from the log, but with its own class only if the caller is on this node (`is_awaited`).
+        `keeps_types` stands for a Python caller, who gets the value as a `PackedAnswer`, and
+        decodes that into its own classes.
         """
         if result.is_wait:
             return self._wait_of(result, words)
@@ -353,8 +396,13 @@ class MachineExecutor(Executor):
         wait = result.logged_wait()
         find = self.writes.get(unpinned(words[0].lower()))
 
-        # Callers with the same `share` are woken one at a time, if `room` allows it. Without the
-        # write's code we cannot try it first, so any change wakes its caller.
+        # A write may consume the item that it has waited for, so waking all callers for one new job
+        # would make all but one block again. Callers with the same `share` compete for the same
+        # items, and are woken one at a time; the True below asks for that. They have either sent
+        # the same words, or named the same `line` in `self.wait`.
+        #
+        # After a change, the server calls `room` to learn whether to wake one. If this program
+        # lacks the write, we cannot try it first, so `anything` wakes a caller at every change.
         room = anything if find is None else partial(self._room, find, words)
         share = wait.line or str(words)
         return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), True, room, share)
@@ -368,7 +416,11 @@ class MachineExecutor(Executor):
 
 
 def _check_sendable(name: str, answer: object) -> None:
-    """Raise CommandError for an answer that a connection could not carry."""
+    """Raise CommandError for an answer that a connection could not carry.
+
+    We check this before the changes are logged. Afterwards, the caller would get an error for a
+    write that has taken effect.
+    """
     if type(answer) is PackedAnswer:
         if len(answer.data) <= SENDABLE_BYTES:
             return
@@ -382,6 +434,7 @@ def _check_sendable(name: str, answer: object) -> None:
 
 def _short_delta(overlay: Overlay, change: StoreChange) -> Delta:
     """One store's changes as they go into the log. `overlay` shows the store before them."""
+    # After `self.orders.clear()`, the log should not have to name each of a million items.
     if len(change.removed) >= thresholds.cleared_items_min and _removes_all(overlay, change):
         kept = {name: stored for name, stored in change.items.items() if stored is not None}
         return make_delta(change, kept, None)  # None means "clear the store first"
@@ -393,6 +446,7 @@ def _removes_all(overlay: Overlay, change: StoreChange) -> bool:
     if overlay.count() > len(change.removed):
         return False
     overlay.walk()  # the result now depends on all items, and holds only until one expires
+    # False only chooses the order of the names, oldest first.
     return all(map(change.removed.__contains__, overlay.names(False)))
 
 
@@ -411,7 +465,12 @@ def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Store
 
 
 def _moved_names(overlay: Overlay, change: StoreChange) -> list[str]:
-    """The items that were gone and are set again, which puts them at the end of their table."""
+    """The items that were gone and are set again, which puts them at the end of their table.
+
+    A table keeps the order of insertion, as a dict does. The log lists these names as removed, so
+    that every node deletes them before it sets them. Items that stay deleted need no listing, since
+    their value is None.
+    """
     moved = []
     if change.removed:
         for name in change.removed:

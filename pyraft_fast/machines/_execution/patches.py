@@ -28,7 +28,7 @@ def make_patch(old: Stored, new: Stored) -> Patch:
     skip = 0  # doubles while nothing matches, so that unrelated values cost few searches
     while new_at + skip + ANCHOR_LENGTH <= len(new) and len(pieces) < PIECES_MAX:
         # Look for a short piece of the new value in the old one: first where it would be if nothing
-        # had moved, and then anywhere behind the last match.
+        # had moved, and then anywhere after the last match.
         at = new_at + skip
         anchor = new[at : at + ANCHOR_LENGTH]
         start = old_at + skip if old.startswith(anchor, old_at + skip) else old.find(anchor, old_at)

@@ -8,6 +8,15 @@ any earlier point leaves the state untouched. On the leader, committing only add
 A method should behave alike in whichever thread it runs. So it gets fresh context variables and
 decimal settings, and does not see the thread's event loop. If it fails for lack of that loop, it is
 run again with the loop, and we log a warning.
+
+`_command` builds these objects. The executor calls `VersionSwitch.find` and then
+`CommandRun.write`, and a read's handler calls `VersionSwitch.read`. A write, a read and a dry run
+all take the same steps inside their transaction: `enter` checks the version, `call` runs the
+method, and `answer` turns its result into plain data.
+
+`source_of(words)` tells where a call has come from. It is PROGRAM for a call from this process, and
+None for words that carry no source. `rules.computes_writes` is false only while an old log is
+replayed.
 """
 
 from __future__ import annotations
@@ -83,17 +92,20 @@ class MissingDefaultCheck:
 class CommandRun:
     """Runs one version of a machine's command on one node.
 
-    An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
-    and `more` parses variadic arguments. `form` is the type of the answers, or None if they are
-    passed on as they are. A method that has to block raises `NothingYet`, which `wait` turns into
-    an answer.
+    - `function` is the method, which takes `machine` and then all arguments by position.
+    - `readers` has a parser for each parameter, and `more` is that of `*args`, if there is one.
+    - `kinds` has a class such as `int`, or None, for each parameter. A word of exactly that class
+      is used as it is, without its parser.
+    - `form` is the type of the answers, or None if they are passed on as they are.
+    - `wait` turns the `NothingYet` that `self.wait()` raises into an answer that blocks the caller.
+      With `may_wait`, the transaction records which items the method reads, so that a change to one
+      of them can wake the caller.
+    - `admit(name)` raises if a call by that name may not use the state, for example because it is
+      pinned to another version. Its verdict holds until the machine's catalog entry changes. If the
+      catalog has no version yet, it assigns the class's version to a hidden field of the machine,
+      as part of the running command. It returns whether it has done so.
 
-    Python callers *pin* a name to their version, as in `orders.get@2`. Those that use `own_name`
-    have the same classes as we do, so a read can give them objects, and not just plain data.
-
-    `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
-    machine's entry changes in the *catalog*, the replicated record of versions. It returns whether
-    it changed the state for this command.
+    `_command` sets `own_name` and `screen` afterwards, and the executor sets `is_tentative`.
     """
 
     def __init__(
@@ -113,8 +125,10 @@ class CommandRun:
         self.transaction = transaction
         self.machine = machine
 
-        # The attributes through which the machine reaches its stored state. If a method replaced
-        # one, later changes would stay on this node, so we check them after each call.
+        # A *binding* is an attribute through which the machine reaches its stored state: a table's
+        # view in the instance, or a single value's `Field` descriptor in the class. If a method
+        # replaced one, later changes would stay on this node, so we check them after the call. Each
+        # is a tuple of the owner, its `__dict__`, the name and the expected value.
         self.bindings = bindings_of(machine)
         # A read checks only the descriptors of the single values in the class.
         self.fields = []
@@ -130,6 +144,9 @@ class CommandRun:
         self.form = form
         self.answer: Callable[[Any], Any] = self._reply
         self._call_in_context = self._call
+        # The pinned name that this program's own callers send, such as "orders.get@2". A read by
+        # that name may answer with objects or their msgpack, which is faster than plain data. It is
+        # None for earlier versions, whose classes those callers do not use.
         self.own_name: str | None = None
         self.wait = wait
         self.may_wait = may_wait
@@ -143,7 +160,7 @@ class CommandRun:
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
 
-        # Refuses writes that were prepared before a migration's switch.
+        # Refuses a write whose arguments lack a generated default that this version has added.
         self.screen: MissingDefaultCheck | None = None
 
         # Set while the leader runs a write that it will leave to a node with a newer program if it
@@ -156,7 +173,10 @@ class CommandRun:
         self._needs_loop = False
 
     def enter(self, name: str) -> bool:
-        """Call `admit`, unless its last verdict still holds."""
+        """Call `admit`, unless its last verdict still holds.
+
+        Each change of the catalog entry stores a new object, so comparing identities is enough.
+        """
         entry = get_untracked(self.catalog, self.machine_name)
         if entry is not None and entry is self.admitted_entry and name == self.admitted_name:
             return False
@@ -189,7 +209,10 @@ class CommandRun:
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.rules)
 
-        loop = loop_or_none()  # as in `running_loop.with_loop`, without its cost
+        # `loop` is the event loop that this thread sees now, and `shown` is the one that the method
+        # is to see. During a batch, the executor has already moved the thread's loop to
+        # `running_loop.hidden`. `running_loop.with_loop` would do the same, but more slowly.
+        loop = loop_or_none()
         shown = (loop or running_loop.hidden.loop) if self._needs_loop else None
         try:
             if shown is not loop:
@@ -239,12 +262,18 @@ class CommandRun:
         return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
 
     def write(self, node: object, words: Words) -> Any:
-        """Run the command as a write: its changes are committed if it returns."""
+        """Run the command as a write: its changes are committed if it returns.
+
+        Returns its answer, or the result of `wait`. `node` is unused, and only gives this method
+        the signature of a handler.
+        """
         transaction = self.transaction
         transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
             value = self.call(words)
+            # The answer is encoded first, so that a write changes nothing if that fails. A string
+            # or None is plain data already.
             if not (type(value) is str or value is None):
                 value = self._packed(value) or self.answer(value)
 
@@ -260,7 +289,9 @@ class CommandRun:
             if not self._grant_loop(error):
                 raise
         finally:
-            transaction.is_open = False  # even if `end` cannot be called, the next command runs
+            # Calling `end` can fail, as when memory runs out. If the transaction stayed open,
+            # `begin` would refuse every later command as a nested one.
+            transaction.is_open = False
             self.has_met_unknown = transaction.has_unknown
             transaction.end()
 
@@ -281,9 +312,10 @@ class CommandRun:
                 break
 
     def dry_run(self, words: Words) -> Any:
-        """The answer of a write that stores nothing, or NotImplemented.
+        """Try a write and discard its changes. Return its answer, or NotImplemented if it had any.
 
-        Assigning an equal value counts as storing it, because the change feed reports it.
+        NotImplemented tells the caller to send the write through the log. Assigning an equal value
+        counts as a change, because the change feed reports it.
         """
         transaction = self.transaction
         transaction.begin(self.name, True, self.may_wait)
@@ -337,7 +369,11 @@ class CommandRun:
         return self.read(words)
 
     def _grant_loop(self, error: RuntimeError) -> bool:
-        """Whether the command has just asked for the loop that we hid. It gets that from now on."""
+        """If `error` says that the method misses the loop that we hid, show it that from now on.
+
+        Returns whether to run the command again. That happens at most once, and only if there is a
+        loop to show. It is safe for the state, since the failed run has committed nothing.
+        """
         if self._needs_loop or error.args != ("no running event loop",):
             return False
         if loop_or_none() is None and running_loop.hidden.loop is None:
@@ -353,7 +389,9 @@ class CommandRun:
     def _hand_over(self, form: ValueType, holder: list[Any]) -> Any:
         """Give a caller in this process an answer's own objects, or a copy if they are shared.
 
-        The answer is the only item of `holder`, so that no variable adds to its reference count.
+        The caller may change its answer, so no one else may hold a mutable part of it.
+        `is_unshared` finds that out from reference counts. The answer comes as the only item of
+        `holder`, so that no variable adds to its count.
         """
         if form.root.fits(holder[0]):  # it has exactly the declared classes
             self.transaction.end()  # this releases the values that the read has fetched
@@ -438,7 +476,11 @@ class VersionSwitch:
         return self._executor.guard.run_remote_read(run, words)
 
     def _read_in_between(self, run: CommandRun, words: Words) -> Any:
-        """Run a signal handler's read, and let the read that it has interrupted go on."""
+        """Run a signal handler's read, and let the read that it has interrupted go on.
+
+        Both use the node's one transaction, which the inner read renames and closes. So we open it
+        again afterwards. No change can be lost, since the outer command is a read too.
+        """
         transaction = self._transaction
         command = transaction.command
         is_write = transaction.is_write

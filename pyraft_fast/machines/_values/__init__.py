@@ -60,6 +60,18 @@ These words recur:
 - The cluster's *level* says which formats all nodes know. *Legacy* means the rules below level 7,
   which are those of release 0.6. *Former* means the formats of release 0.8.
 
+Besides `lower` and `lift`, every codec has these methods:
+
+    write, read   do the same, but straight to and from msgpack, which is faster
+    fits          says whether a value certainly has the declared classes throughout
+    children      returns the codecs of its direct parts
+    walk(seen)    yields itself and all codecs inside it, skipping those in the set `seen`
+
+A union's codec has its alternatives in `members`. A record's has `fields`, which are pairs of a
+`RecordField` and a codec, and `is_array` if its data are a list and not a dict. A scalar's has
+`infos`, which are msgspec's descriptions of its types. `plain(data)` makes a deep copy that has
+only built-in types, and `decode(encode(data))` shows data as they would come out of the state.
+
 Codecs are built once for each machine's class, and are shared by all threads, in nodes and in
 clients. So the state of one pass belongs in its `Purpose`, and never in a codec.
 
@@ -72,4 +84,10 @@ The flags of a `Purpose` that recur most are:
   is for a caller in this process.
 - `is_key`: equal values must give equal data. `has_limits`: limits are checked.
 - `takes_notes`: lifting records in the purpose whether fields were missing or unknown.
+- `warns`: losses are logged. `has_zones`: times keep the names of their zones.
+
+The purposes in use are constants. ENCODE loads stored values, and encodes them without checks.
+STORE also checks their types, and STORE_LIMITED their limits. CALL sends arguments, which a node
+reads with ARGUMENT, or with TEXT if a Redis client has sent them. RETURN is for answers to Python
+callers, and SHOW for those to Redis clients. KEY is for the keys of tables.
 """

@@ -176,6 +176,7 @@ class CallIntake:
         """Whether `run` could change a word. With `has_checks`, it must run in any case."""
         for at in range(1, len(words)):
             intake = self._intakes[at - 1] if at <= len(self._intakes) else self._more
+            # We assume a Redis client, which is safe: its words vary whenever a Python caller's do.
             if intake is not None and intake.may_vary(words[at], False):
                 return True
         return False

@@ -4,6 +4,11 @@ We cannot see the parts of such a *foreign* type, so pydantic writes and reads i
 our promises need extra work then. Each value is read back, to prove that it is unchanged. And if
 the type has records inside, we search its data for fields of other releases, which pydantic would
 drop. `purpose.carrier`, an `UnknownFields`, holds those between loading and storing.
+
+`find_records(data, written, value, ...)` does that search. It compares the data with those that
+this release writes for the same value, and yields a codec, the data and the object of each record.
+Keys that were not written again count as unknown. The carrier's `lifted` remembers them for an
+object, and its `lowered` adds them to that object's new data.
 """
 
 from __future__ import annotations

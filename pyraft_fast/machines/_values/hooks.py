@@ -7,6 +7,10 @@ real fields. So after `self.by_sku = Lookup(self.lines)`, a change through `by_s
 But the hook has had its effect on the fields before they were stored. If it adds tax to a price, it
 must not do so again at each load. So we undo its edits to the fields. That happens in place, which
 leaves all references to those objects valid.
+
+`tree` calls `rebuilder` once for each class, and the codec calls its result at each load. A model's
+codec then calls `derive_private`. `new_object` and `ModelMaker` create an instance from its fields
+without `__init__`. `new_object_with` is faster, since it takes over the given dict.
 """
 
 from __future__ import annotations

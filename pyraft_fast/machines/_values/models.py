@@ -3,6 +3,9 @@
 The first half answers questions about its classes, without importing it. The second half, from
 `validated` on, runs its validators and translates their errors. The hard case is `check`, which
 validates an instance that has been validated before.
+
+A *root* model is pydantic's `RootModel`. It has the one field "root", and its input is that field's
+bare value, and not a dict. A *core schema* is pydantic's description of a type, as nested dicts.
 """
 
 from __future__ import annotations

@@ -126,6 +126,7 @@ class FieldWalk:
     """
 
     def __init__(self, root: Codec, is_former: bool) -> None:
+        # The homes of the records that this walk has yet to enter.
         self._unlisted = dict(homes_in(root, is_former))
         self.numbers = {codec: number for number, codec in enumerate(self._unlisted)}
 

@@ -54,7 +54,8 @@ class Deque(ItemsCodec):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items = ItemsCodec.lower(self, value, purpose)
         maxlen = getattr(value, "maxlen", None)
-        # Only answers for Python callers have `has_zones`, so this singles out the other answers.
+        # `maxlen` is left out of answers, except for a Python caller, who must get the same deque
+        # back. Among the purposes for answers, only those for Python callers have `has_zones`.
         is_bare = maxlen is None or (purpose.is_answer and not purpose.has_zones)
         return items if is_bare else [{MAXLEN: maxlen}, *items]
 
@@ -72,6 +73,8 @@ class CheckedDeque(Deque):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         items = super().lower(value, purpose)
+        # We check values that are being stored or sent. A converted timer's argument may be data
+        # already, in which case its first element really is the `maxlen`.
         is_input = purpose.is_strict or (purpose.is_call and not purpose.is_converted)
         if is_input and getattr(value, "maxlen", None) is None:
             match items:
@@ -215,6 +218,7 @@ class Tagged(Choice):
             self.members.append(Scalar(type(None)))
         self.tags = {pair: {TAG: name} for name, pair in self._pairs.items()}
         self._sent_as = sent_as
+        # The codec of each tag that we accept, which includes both "Union" and "UnionType".
         self._readable = {respelled(name): pair for name, pair in self._pairs.items()} | self._pairs
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
@@ -255,6 +259,9 @@ class Tagged(Choice):
         # classes are equal, and a refund with a NaN does not even equal its own copy.
         comparison = Comparison(value, back)
         loses_class = is_renamed = False
+        # `conversions` has a pair for each class in `value` that has become another in `back`. A
+        # migration may pass a `v1.Refund`, which no alternative has. It should then become the
+        # class of the same name, and not a `Payment`.
         for given, made in comparison.conversions:
             loses_class |= given in self.confusable_classes
             if made in self.confusable_classes and models.is_record(given):  # as in a migration

@@ -6,6 +6,11 @@ not a field is gone. The programmer should learn of that before it causes a bug.
 The check only warns, and never changes what is stored. So a node in production can save time by
 checking a sample, while the test cluster and `pyraft-fast dev` check every value. Messages name
 types, attributes and lost dict keys, but show no other data, since those may be secret.
+
+`ValueType` calls `check`, and then skips as many values as `next_gap` says. A `Comparison` lists
+each `Difference`: its kind (`change`), the class and attribute where it lies (`owner`, or None
+outside any record), the program's value (`given`), and the decoded one (`back`). Either value may
+be ABSENT. An attribute is *derived* if it is no field, and a hook sets it at each load.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ declare their fields and defaults differently. `list_fields` lists the fields of
 
 Only fields are stored. `checks_of` guards against the classes for which that is not enough, such as
 a dataclass whose author has forgotten an annotation.
+
+`tree` calls these functions once for each class, when it builds the codec. In the names of helpers
+here, a *slot* is a `RecordField`, and has nothing to do with `__slots__`.
 """
 
 from __future__ import annotations
@@ -60,10 +63,14 @@ class RecordField(NamedTuple):
     default: Callable[[dict[str, Any]], Any] | None = None
     has_default: bool = False  # a value stands in for the field if the data lack it
     is_generated: bool = False  # that value comes from the program's code, and may differ each time
-    own_name: str = ""  # the name for Redis clients, if `Stored(name=...)` has set `stored_name`
+    # If `Stored(name=...)` has replaced `stored_name`, this is the name that it would have had,
+    # which Redis clients still use. It equals `name`, unless a struct uses msgspec's `rename`.
+    own_name: str = ""
     missing: Any = msgspec.UNSET  # from `Stored(missing=...)`: the value for data that lack it
     is_compared: bool = True  # it counts for `==`
-    # A TypedDict's key that release 0.6 requires, since it overlooks a quoted `NotRequired`.
+    # Whether release 0.6 requires this key of a TypedDict. It requires all that we do, and also
+    # those whose `NotRequired` is quoted. Legacy rules demand them all, so that 0.6 can read the
+    # data.
     was_required: bool = False
     factory: Any = None  # as the class declares it
 
@@ -113,8 +120,9 @@ def list_fields(cls: Any) -> Iterator[RecordField]:
             yield _attrs_slot(cls, declared)
     elif models.is_model(cls):
         for name, declared in models.fields_of(cls).items():
-            # pydantic makes the real default below. This one only says whether there is any: its
-            # marker MISSING means that the field stays absent.
+            # pydantic makes the real default, through `default_of`. So `_field` gets a dummy, which
+            # only decides `has_default`: None for yes, and UNSET for no. The answer is no if the
+            # model's default is pydantic's marker MISSING, which means that the field stays absent.
             default = msgspec.UNSET if declared.default is models.missing() else None
             field = _field(name, declared.is_required(), default, declared.default_factory)
             yield field._replace(default=partial(models.default_of, declared))
@@ -194,7 +202,8 @@ def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
             field.name, default.is_required(), default.default, default.default_factory
         )
 
-        # To `dataclasses`, that object is a default. Stored schemas list the field as optional.
+        # `dataclasses` takes the `Field(...)` object itself for a default, even if it has none.
+        # Existing schemas therefore list the field as optional, and ours must match them.
         return record_field._replace(is_required=False)
 
     factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
@@ -272,7 +281,11 @@ def _warn_shared(cls: Any) -> None:
 
 
 def check_struct(value: Any) -> None:
-    """Let a struct's hook refuse a value that is being stored. It runs on a copy."""
+    """Let a struct's hook refuse a value that is being stored. It runs on a copy.
+
+    A struct, unlike a dataclass, cannot be made without running its hook. So a value that the hook
+    refuses would make the constructor raise at every load.
+    """
     if isinstance(value, msgspec.Struct):
         type(value)(**copy.deepcopy(msgspec.structs.asdict(value)))
 
@@ -288,7 +301,11 @@ def _check_rebuilt(rebuild: Any, names: list[str], value: Any) -> None:
 
 
 def _constants_of(cls: Any) -> tuple[str, ...]:
-    """The attributes of a dataclass that may be fields without an annotation: `state = "new"`."""
+    """Return the class attributes of a dataclass that may have been meant as fields.
+
+    `state = "new"` has no annotation, so it is a constant of the class, and is not stored. That is
+    harmless until an instance assigns another value, which `_check_constants` refuses.
+    """
     if not dataclasses.is_dataclass(cls) or post_init_of(cls):  # a hook may derive them
         return ()
     fields = {field.name for field in dataclasses.fields(cls)}
@@ -372,7 +389,9 @@ def has_fields_in_dict(cls: Any) -> bool:
     if inspect.isabstract(cls):
         return False
 
-    for base in cls.__mro__[:-1]:  # all built-in bases have one of these
+    # A class with its own `__new__` or `__getattribute__` takes part. This test also rules out
+    # built-in bases such as `list`, which all define one of the two. Only `object` is skipped.
+    for base in cls.__mro__[:-1]:
         if vars(base).keys() & {"__new__", "__getattribute__"}:
             return False
         if "__dict__" in vars(base) and not inspect.isgetsetdescriptor(vars(base)["__dict__"]):

@@ -130,10 +130,13 @@ class Revised(Custom):
                     if not is_marked(data):
                         back = self._lift_former(former, plain(data), reading)
                         candidates[repr(own_data(back))] = data
+                # This candidate comes back with the same data as the value has, so it is exact.
                 if repr(own) in candidates:
                     return data
 
-            # The value may not have its declared classes yet, like a dict in place of a model.
+            # No candidate matches. But the value may lack its declared classes, like a dict in
+            # place of a model, and then changes in our own format too. So a candidate is also good
+            # enough if it arrives as the same value as our own format would give.
             arrived = own_data(self._own.lift(plain(own), reading))
         except REFUSALS:  # pydantic may take it, as it does a dict for one of several dataclasses
             return former.lower(value, purpose)
@@ -175,6 +178,8 @@ class Revised(Custom):
             # Pretend that a default is missing. The leader rewrites such values in the background,
             # which moves this one to our own format.
             purpose.lacks_default = True
+        # pydantic validates an iterable lazily. `drained` reads it into a list now, and
+        # `run_validator` turns any error that this raises into our ValidationError.
         return models.run_validator(drained, former.lift(self.for_pydantic(data), purpose))
 
     def for_pydantic(self, data: Any) -> Any:

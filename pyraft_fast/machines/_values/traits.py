@@ -84,7 +84,8 @@ class Traits:
         # The paths of removed fields to delete, such as ".lines[].note". `shape` fills this in.
         self.dropped: set[str] = set()
 
-        # Stored records that lack a default are rewritten. So are those in pydantic's format.
+        # This tells the leader to rewrite stored values in the background, so that they have all
+        # their defaults. Records in pydantic's format count too, since that moves them to ours.
         self.has_defaults = any(field.has_default for field in fields)
         self.has_defaults |= any(part.records for part in self._revised)
         self.has_generated = any(field.is_generated for field in fields)
@@ -149,7 +150,9 @@ class Traits:
         has_pydantic_records = any(isinstance(record, PydanticCodec) for record in self.records)
         self.has_validators = has_validators or has_pydantic_records
 
-        # These three concern only the outermost type. They decide how a word is read.
+        # These three concern only the outermost type, and decide how a word is read. With
+        # `has_parts`, a text that begins with "[" or "{" is taken for JSON. With `takes_text` or
+        # `takes_bytes`, a string or bytes may also be a value of the type as they are.
         self.has_parts = not isinstance(codec, Scalar)
         self.takes_text = _takes_text(codec)
         self.takes_bytes = any(

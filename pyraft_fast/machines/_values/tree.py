@@ -21,6 +21,14 @@ cases that name a release. Release 0.8 left more types to pydantic, such as `Ite
 a `Revised` codec, which reads pydantic's format and ours. Until a cluster reaches level 9, it must
 also write as that release does. `_legacy.machines.former_codecs` builds a second graph for that, if
 we set `is_revised`. So we set it wherever 0.8 chooses another codec, or checks less.
+
+Do not confuse the two kinds of tags. In a `Choice`, records that look alike carry their class's
+name in an extra field, TAG. Only where that is not enough do we use `Tagged`, whose data are pairs
+of a name and a value. Below, a union that "needs tags" means the latter.
+
+`Foreign(hint, place)` raises TypeError if pydantic is not installed or cannot handle the type, and
+`foreign_or_none` returns None instead. `models.is_validated` holds for pydantic's models and
+dataclasses. `stored.split` takes the `Stored(...)` out of an annotation, and returns both.
 """
 
 from __future__ import annotations
@@ -126,9 +134,13 @@ class TreeBuilder:
         """The codec of an annotation."""
         resolved = self.resolve(hint)
 
-        # An alias that contains itself gets a link, or we would descend forever. But a union with a
-        # link among its alternatives needs tags, and release 0.8 stores `int | list["Json"]`
-        # without them. So an alternative that is written out, like that list, is built once more.
+        # An alias that contains itself, as in `Json = int | list["Json"]`, gets a link to its outer
+        # codec, or we would descend forever.
+        #
+        # There is one exception. If a field is declared as `list["Json"]`, the first type to repeat
+        # is that list, as an alternative of the union. A link there would force the union to use
+        # tags, but release 0.8 stores it without them. So an alternative that is written out, and
+        # not named by an alias, is built once more. The link then comes one step further in.
         may_link = resolved.hint is not hint or not self._is_alternative()
         if may_link and (link := self.link_to(resolved)):
             return link
@@ -203,9 +215,11 @@ class TreeBuilder:
         return self.build_other(hint)
 
     def _may_occur(self, alternative: Any) -> bool:
-        """Whether an alternative of a union needs a codec. UNSET only marks an absent field.
+        """Whether an alternative of a union needs a codec.
 
-        Release 0.8 accepts the type `Iterable[str | IO[bytes]]`, and refuses only an actual file.
+        msgspec's UNSET needs none, since it only marks an absent field. Nor does a file inside a
+        `Revised` container. Release 0.8 accepts the type `Iterable[str | IO[bytes]]`, and refuses
+        only an actual file, so a program with that type must still start.
         """
         cls = get_origin(alternative) or alternative
         is_file = isinstance(cls, type) and issubclass(cls, (typing.IO, io.IOBase))
@@ -302,8 +316,9 @@ class TreeBuilder:
                 return Foreign(hint, self._place)
             raise
 
-        # Release 0.6 does not know `Self`. If it left a type to pydantic for that reason,
-        # the stored data may have pydantic's form.
+        # Release 0.6 does not know `Self`, so for a type that contains a record with `Self`, it
+        # took the fallback above. Stored data may therefore have pydantic's format, and we must
+        # read both. Parts that are foreign or revised already take care of that themselves.
         if self._self_users and not self._self_users.isdisjoint(_parts_outside_leaves(codec.bare)):
             with contextlib.suppress(TypeError):
                 return self.revised(hint, codec, Foreign(hint, self._place))
@@ -347,7 +362,9 @@ class TreeBuilder:
         `default` need not keep the limits.
         """
         _, storage = stored.split_metadata([*metadata])
-        if storage:  # fields and unions have taken their `Stored` out
+        # `Stored` belongs on a record's field or a union's alternative. Those have taken it out
+        # before they get here, so this one stands where it would have no effect.
+        if storage:
             raise stored.misplaced()
 
         make = partial(self.build, hint)
@@ -365,7 +382,9 @@ class TreeBuilder:
             return self._checked(codec, check)
 
         if any(map(models.is_validated, self._owners)) and constraints.converts(limits):
-            check = _unchecked  # a validator's result need not keep the limits of its input
+            # pydantic checks the limits before its validator changes the value. We see only the
+            # result, which may rightly break them, so we must not check it.
+            check = _unchecked
         # The legacy check judges all limits with Python's operators, and never asks pydantic.
         return self._checked(codec, check, check_with(None))
 
@@ -447,6 +466,8 @@ class TreeBuilder:
         codec = kind(cls, self.rebuilder(cls))
 
         config = getattr(cls, "__struct_config__", None)  # of a msgspec `Struct`
+        # `has_extras` says that a model needs more than its fields, such as private attributes.
+        # With `has_custom_output`, the class decides which of its fields Redis clients see.
         codec.is_array = issubclass(cls, tuple) or bool(config and config.array_like)
         codec.tag = {config.tag_field: config.tag} if config and config.tag is not None else {}
         codec.is_mutable = not records.is_frozen(cls)

@@ -159,7 +159,11 @@ class UnknownFields:
         return data
 
     def lowered(self, codec: RecordCodec, record: Any, data: dict[Any, Any]) -> None:
-        """Add a record's unknown fields to the data of its known ones."""
+        """Add a record's unknown fields to the data of its known ones.
+
+        The codec calls this while it encodes, and `data` is changed in place. A record that is an
+        original gets its own fields back, by rule 1. Any other is new, and falls under rule 2 or 3.
+        """
         if codec.cls not in self._names and self._class_of(codec) not in self._names:
             return
         original = self._originals.get(id(record))
@@ -177,6 +181,7 @@ class UnknownFields:
             unknown, source = self._of_equal(codec, record), FROM_EQUAL
 
         store_name, key = self._place or ("", "")
+        # If the class itself is not listed, it is a TypedDict that `_class_of` counts as `dict`.
         for name in self._names.get(codec.cls) or self._names[dict]:
             outcome = source if name in unknown else LOST
             self._notices.setdefault(Notice(store_name, codec.cls.__name__, name, outcome), key)
@@ -209,6 +214,7 @@ class UnknownFields:
 
     def _index_originals(self) -> None:
         """Index each original as it was fetched and as it is now; either may have been copied."""
+        # The write may have changed the objects since, so we decode their stored bytes once more.
         as_fetched = UnknownFields()
         for form, stored, _ in self._unindexed_items:
             form.fetch(stored, as_fetched._encoding)

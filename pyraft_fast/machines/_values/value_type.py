@@ -12,6 +12,17 @@ The *simple* types, `str`, `int`, `float`, `bool` and `bytes`, are stored as the
 others as msgpack. So no command or caller can change a stored object, and each value is checked
 against its type before it is stored. Words and answers are plain data: a Redis client writes `3`,
 `2026-01-31T12:00:00Z`, or JSON for a value that has parts.
+
+An answer takes one of four ways to its caller, and `take` accepts the result of each:
+
+    reply          plain data, which suit any caller
+    pack_reply     the same data as msgpack, a `PackedAnswer`, for a write's result in the log
+    encode_reply   the stored format, as `Encoded`, for a read's remote caller with our classes
+    copy           new objects, for a caller in this process. `Unshared` marks them as its own
+
+Some losses raise no error, as when a tuple in an `Any` comes back as a list. So we decode a sample
+of the encoded values again, and `readback` warns if one has changed. An iterator can be read only
+once, so `drained` first replaces those in a value with lists.
 """
 
 from __future__ import annotations
@@ -63,7 +74,9 @@ from pyraft_fast.protocol.replies import Boolean, as_data
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
 SHALLOW_BYTES_MAX: Final = 500  # too short to be nested deeply, as each level takes a byte
-SPARE_LEVELS: Final = 100  # a read may start deeper in the stack than the write did
+# A value must still decode with this many more levels of nesting, since the command that loads it
+# may be deeper in Python's stack than the one that stored it.
+SPARE_LEVELS: Final = 100
 INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 # Begins a word of type bytes that holds an argument as msgpack, checked and complete; see
 # `arguments`. Words from a connection are strings, so no client can send one.
@@ -124,13 +137,18 @@ class ValueType:
         # The declared type decides, so a `T` is stored as msgpack even where it stands for `int`.
         self.is_simple: bool = self.declared.kind in SIMPLE
         may_change = traits.allows_setattr or traits.has_changing_hashables
-        self.is_fixed: bool = self.is_frozen and not may_change  # no write can change it
+        # If no write can change a value in place, a transaction need not encode it again to look
+        # for changes. Being frozen is not enough for that: `object.__setattr__` changes a frozen
+        # record, and a foreign class may be mutable although it has a hash.
+        self.is_fixed: bool = self.is_frozen and not may_change
         self._has_zones = traits.has_zones
-        # it may be stored in the former format or in ours
+        # Types such as `Iterable` may be stored in the format of release 0.8, or in ours.
         self._has_two_forms = traits.has_two_forms
         self.escapes_null = needs_null_escape(self.codec)  # as keys, None and "null" could collide
+        # A *fallback* is the member that an enum's `_missing_` returns for a value that it lacks.
         self.has_enums, self.has_fallbacks = bool(traits.enums), traits.has_fallbacks
         self.has_iterables = traits.has_iterables
+        # An *open* model has pydantic's `extra="allow"`, and so accepts undeclared fields.
         self.has_open_models = traits.has_open_models
 
         self.readback = ReadBack(place, traits.has_iterables)
@@ -183,7 +201,9 @@ class ValueType:
     def parse(self, word: Any, purpose: Purpose) -> Any:
         """Like `read`, for any purpose. Raises ValidationError, or DecodeError for invalid JSON."""
         if purpose.is_argument and self.is_prepared(word):
-            # Compiled, `self.root.lift` as a value would bypass the method of a Python subclass.
+            # A prepared word has been validated, so we lift it with CALL, which runs no validators.
+            # We take `lift` from `codec`, and not from `root`, whose class Cython knows: there it
+            # would pass on the compiled method, even if a Python subclass overrides it.
             return purpose.lift_as(CALL, self.codec.lift, self.data_in(word))
         return self.root.lift(self.data_in(word), purpose)
 
@@ -199,6 +219,8 @@ class ValueType:
         if self.traits.has_parts and word[:1] in ("{", "["):
             if word.startswith(VERBATIM):
                 return word[len(VERBATIM) :]
+            # If the type has a Decimal, 1.50 must not pass through a float, which would make it
+            # 1.5.
             is_exact = kinds.DecimalType in self.traits.kinds
             return (plain.from_exact_json if is_exact else plain.from_json)(word)
         return word
@@ -208,7 +230,11 @@ class ValueType:
         return type(word) is bytes and not self.traits.takes_bytes and word.startswith(PREPARED)
 
     def names_zone(self, word: Any) -> bool:
-        """Whether a Python caller's word may have a named time zone, which `read` refuses."""
+        """Whether a Python caller's word may have a time in a named zone, such as Europe/Paris.
+
+        `read` refuses such a time in an ordinary word. So the receiving node first turns the word
+        into a prepared one, from which `read` restores the zone.
+        """
         if not self.traits.has_zones or word is None or self.is_prepared(word):
             return False
         if type(word) is PackedArgument and not _may_name_zone(word.data):
@@ -286,6 +312,7 @@ class ValueType:
 
         if is_typed and self._is_sampled():
             self._read_back(Destination.ANSWER, value, data)
+        # `as_data` keeps a connection from taking an answer like {"quit": True} for an instruction.
         return as_data(data) if type(data) is dict else data
 
     def pack_reply(self, value: Any) -> PackedAnswer | None:
@@ -295,6 +322,7 @@ class ValueType:
         """
         if not (self.traits.packs_answers and self.root.fits(value)):
             return None
+        # This writer spells data as `reply` does, with 1 and 0 for True and False.
         out = new_writer(plain.encode_as_answer, True)
         try:
             self.root.write(value, out, RETURN)
@@ -369,7 +397,9 @@ class ValueType:
 
         if self.has_enums and not self.root.fits(key):
             key = self._with_own_members(key)
-        if self.traits.has_unsortable_sets:  # our codecs sort the data, which have a total order
+        # Equal sets must get one name, so their elements are sorted. msgspec sorts with `<`, which
+        # gives no fixed order for elements such as sets. Our codecs sort their data instead.
+        if self.traits.has_unsortable_sets:
             return self._text(self.plain(key, False))
         try:
             order: Any = "deterministic" if self.traits.has_sets else None
@@ -484,6 +514,7 @@ class ValueType:
 
     def _only_has_former_form(self, before: Any, stored: bytes) -> bool:
         """Whether `before` is the same value as `stored`, in pydantic's format of release 0.8."""
+        # Our own format of these types has the text EXACT in it, and pydantic's does not.
         mark = encode(EXACT)
         if type(before) is not bytes or mark in before or mark not in stored:
             return False
@@ -542,6 +573,7 @@ class ValueType:
         if not purpose.lacks_default:
             return stored
         completed = self._to_bytes(value, encoding)
+        # A default that does not fit its type would make the stored value unreadable.
         return completed if self.can_fetch(completed) else stored
 
     def is_misread(self, stored: Any) -> bool:

@@ -3,6 +3,11 @@
 A decoded record no longer shows which fields its data lacked, or had in excess. Migrations, `drops`
 and `unknown_fields` need to know that. So `records_in` walks the type, the data and the value side
 by side. It is much slower than a codec, and is meant for such rare cases.
+
+A *path* names a part of a type, as ".lines[]" does the elements of the field `lines`. `steps_of`
+gives a `Step` for each direct part, with its codec and its piece of the path. Our paths must equal
+those in the schema, since `drops` are matched against them. A type with very many paths lists each
+record at only one of them, its *home*.
 """
 
 from __future__ import annotations

@@ -16,6 +16,14 @@ defaults. The layout is msgspec's own wherever it has one, and must not change, 
 and containers, which have exactly the declared class and fields. Everything else goes to `lower` or
 `lift`, so no rule exists twice.
 
+The fast paths use a native `Writer` and `Reader`. `out.put` encodes data, and `put_encoded` appends
+bytes that are msgpack already. `source.take` decodes the next value. `take_if(prefix)` skips those
+bytes if they come next, and returns whether they did. `rewind` goes back to an earlier `position`.
+
+A *stand-in* is a value that lacks the declared class, such as a dict in place of a dataclass.
+`Codec.lower_other` converts one that is being stored, by encoding it and reading it back, and
+otherwise leaves that to the receiver. `prefix_path` adds a field or a position to an error's text.
+
 All threads share the codecs. Each pass brings a `Purpose`, whose main flags are:
 
     is_stored     the data go into or come out of a machine's state

@@ -109,6 +109,7 @@ class Choice(Codec):
         return self._tagged(codec, codec.lower(value, purpose), None)
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        # Without tags, there is nothing to add, so the alternative can take its own fast path.
         if (value is None or type(value) is list) and not self.tags:
             self.member(value).write(value, out, purpose)
             return

@@ -64,6 +64,17 @@ class RecordCodec(Codec):
 
     `rebuild` makes an instance from a dict of its fields. It is None for a TypedDict, whose values
     are such dicts already.
+
+    `TreeBuilder` creates the codec, sets its flags, and then calls `set_fields`. From then on, a
+    value goes one of these ways:
+
+        an instance of the class    `write_regular` if it can, or else `_lower_fields`
+        a stand-in                  `lower_other`, which first matches its fields with ours
+        stored data or an answer    `read_regular` if it can, or else `lift`
+        an argument on a node       `lift_argument`, which lets the class's hook refuse it
+
+    A model's *extras* are the undeclared fields that `extra="allow"` lets it hold. pydantic keeps
+    them in the attribute EXTRA, and the names of the fields that are set in FIELDS_SET.
     """
 
     def __init__(self, cls: Any, rebuild: Callable[[dict[str, Any]], Any] | None) -> None:
@@ -84,6 +95,7 @@ class RecordCodec(Codec):
 
         self._takes_init_vars = records.takes_init_vars(cls)
         self.post_init: Any = None
+        # These raise for an instance that would not come back from its fields alone.
         self.checks = records.checks_of(cls, rebuild)
         self._has_fields_in_dict = records.has_fields_in_dict(cls)
         self.set_fields([])
@@ -139,6 +151,9 @@ class RecordCodec(Codec):
         given = type(value)
         is_record = not isinstance(value, dict) and models.is_record(given)
         is_named = is_record or isinstance(value, dict)
+        # The base class knows nothing of fields, so we lower those first where it matters: for a
+        # dict or record that is being stored, for a tuple whose positions must match ours, and for
+        # a value that is sent to a process that expects the stored names.
         if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
             value = self._lower_by_name(value, purpose)
         elif self.is_array and isinstance(value, tuple) and type(value) is not self.cls:
@@ -241,6 +256,7 @@ class RecordCodec(Codec):
             if items[at] is UNSET:
                 is_short = is_short or slot.field.has_default or _is_required(slot.field, purpose)
                 continue
+            # Keys that differ only in a field with `compare=False` are equal, and need equal data.
             if purpose.is_key and not slot.field.is_compared:
                 continue
             name = slot.shown_name if purpose.is_shown else slot.stored_name
@@ -369,6 +385,7 @@ class RecordCodec(Codec):
     def _items_of(self, value: Any) -> list[Any]:
         """The values of an instance's fields, with UNSET for those that it lacks."""
         if self._has_fields_in_dict:
+            # This gives None unless the dict has exactly these keys, in this order.
             items = values_in_order(value.__dict__, self._names)
             if items is not None:
                 return items
@@ -466,7 +483,8 @@ class RecordCodec(Codec):
     def _lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
         entries = data if type(data) is dict and not self.is_array else self.by_name(data)
 
-        # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
+        # Stored data were decoded for this pass alone. So if their keys are exactly our attributes,
+        # in order, we save a dict: `fields` is then `entries` itself, and is lifted in place.
         may_keep = purpose.is_stored and not self._is_renamed
         if self.stored_names and (purpose.is_strict or purpose.is_text):
             entries = self._with_stored_names(entries, purpose.is_text)

@@ -4,6 +4,8 @@
 Most scalars are their own data, and msgspec encodes them. This module handles the cases in which
 that would change a value. For example, msgpack moves a datetime to UTC, and msgspec reads the text
 of a Decimal as a float if the union has both. It also gives equal keys the same data.
+
+To *spell* a value is to choose its data where several would do, such as 1.0 or 1 for a float.
 """
 
 from __future__ import annotations
@@ -174,9 +176,9 @@ class Scalar(Codec):
         if not purpose.is_legacy and (standard := leaves.standard(value)) is not value:
             return self.lower(standard, purpose)
 
-        # A member of another enum is matched by name, except in the lenient pass that only tests
-        # whether a stored value has changed. Anything is stored only if it can be read back as this
-        # type.
+        # A migration may store `v1.State.PAID` in a field of type `v2.State`, whose numbers may
+        # differ. So we match a member of another enum by its name. The exception is a pass that is
+        # stored but not strict, which only tests whether a stored value has changed.
         if isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored):
             data = leaves.own_member(value, self._classes)
         else:
