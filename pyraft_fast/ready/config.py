@@ -50,7 +50,8 @@ class Changed(RaftException):
 class Config(Machine):
     """Named values with version numbers."""
 
-    # This makes a restore from a backup skip ahead, so that no version is issued twice.
+    # The catalog of machines records this name for the tool that restores a backup. That tool
+    # raises `version`, so that the versions issued after the backup are not issued again.
     __raft_kind__ = "Config"
 
     entries: dict[str, Value]

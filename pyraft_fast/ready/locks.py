@@ -31,7 +31,8 @@ class Holder:
 class Locks(Machine):
     """Named locks. Each owner must use a unique owner name."""
 
-    # This makes a restore from a backup skip ahead, so that no token is issued twice.
+    # The catalog of machines records this name for the tool that restores a backup. That tool
+    # raises `last_token`, so that the tokens issued after the backup are not issued again.
     __raft_kind__ = "Locks"
 
     holders: Leases[str, Holder]  # by the lock's name; a free lock has no item

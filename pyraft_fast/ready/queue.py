@@ -63,13 +63,16 @@ class Job:
 class Queue(Machine):
     """A first-in, first-out queue. A job is delivered again if its lease expires."""
 
-    # This makes a restore from a backup skip ahead, so that no job id is issued twice.
+    # The catalog records this name for the tool that restores a backup. Job ids that were issued
+    # after the backup must not be issued again, so that tool raises both `last` and `begun`, and
+    # moves the jobs that were waiting between them to `again`.
     __raft_kind__ = "Queue"
 
     jobs: dict[int, Job]  # jobs with attempts left
     failed: dict[int, Job]  # jobs in or past their last attempt
     last: int = 0  # the highest job id
-    begun: int = 0  # the highest id ever taken; all later jobs are waiting
+    # All ids above this one, up to `last`, are new jobs that wait for their first attempt.
+    begun: int = 0
     again: dict[int, bool]  # earlier jobs that are waiting
     taken: dict[int, bool]  # jobs with a lease, which may have expired
     leases: Leases[int, bool]  # jobs with a valid lease
@@ -113,6 +116,7 @@ class Queue(Machine):
     @write(grows=False)
     def done(self, id: int, attempt: int) -> bool:
         """Completes a job; false if another worker has taken or completed it."""
+        # `done(id, 0)` cancels a job that nobody has taken yet.
         if not self._is_at(id, attempt):
             return False
         for part in (
@@ -289,8 +293,8 @@ class TypedJob(Generic[T]):
 
 
 # The overrides below exist for their annotations, which decide how values are checked and stored.
-# Queue itself cannot be generic, because nodes of earlier releases compare its commands with
-# theirs.
+# Nodes compare checksums of a command's code and declared types. If Queue itself became generic,
+# its checksums would differ from those on nodes with an earlier release of pyraft-fast.
 class TypedQueue(Queue, Generic[T]):
     """A Queue whose bodies have a type of your choice: `class Mail(TypedQueue[Letter])`."""
 

@@ -64,8 +64,8 @@ class BufferedChange(NamedTuple):
 class StateCopy:
     """A machine's state after one log entry, and the number of the next change.
 
-    `parts` holds the state as stored. If it had to be migrated from an earlier version just for
-    this read, `values` holds the result by field instead.
+    `parts` holds the state as stored. If the stores do not have the class's version yet, `values`
+    holds the decoded values by field instead; see `Feed.whole`.
     """
 
     __slots__ = ("entry", "next", "parts", "values")
@@ -254,7 +254,9 @@ class Feed:
         tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
         if VERSION in fields.changes:
             # The machine's version is not stored yet, so this read has set it as a change of its
-            # own. A copy of the stores would lack such changes, so we read through the machine.
+            # own, which is never committed. A copy of the stores would lack the read's changes, so
+            # we fetch the values through the machine. `before` is None for a field with neither a
+            # value nor a default.
             names = [name for name in fields.forms if fields.before(name) is not None]
             attributes = [field_of(fields, name) for name in names if name != VERSION]
             whole.values = {name: getattr(machine, name) for name in attributes}

@@ -6,6 +6,11 @@ exist. The layout then tells `_native._index` how to get from a value to its sor
 
 This module also builds the codecs that decode only the indexed fields (`projection`), and writes
 the cursors of pages.
+
+Three functions of `_native._index` read values. `follow` returns the field at a path. `fields_key`
+joins the sort keys of all columns, for one element of an indexed list, and `prefixes` does so for
+every element. A `Scalar`'s `infos` are msgspec's descriptions of its alternatives. A record
+`is_array` if it is stored by position, like a NamedTuple, so its fields cannot be found by name.
 """
 
 from __future__ import annotations

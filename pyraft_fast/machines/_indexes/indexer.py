@@ -12,6 +12,20 @@ valid field, `...` stands for a part or field that is missing or unreadable.
 
 An unreadable item or a failing property must not keep a log entry from being applied. So we only
 note those here, and the commands that depend on them get the error.
+
+The order of calls
+------------------
+- `add` registers each index before the table is used.
+- `View` calls `_build` for the existing items, and `_refresh` whenever changes have been stored.
+  `table.raw` gives an item's committed value, even if it is due.
+- A `Query` calls `prepare` unless we are ready, `with_in_flight` in a write, and `check_gaps`.
+- The transaction calls `check` once a write's changes are encoded, and before it commits them.
+
+An index's `Layout` has one *column* for each indexed field. Its `prefixes` turns an indexed part
+into one prefix, or into one for each element of an indexed list. A *projection* is a codec that
+decodes only the indexed fields. A `Layer` shows a sorted set with some items' entries replaced:
+`put` takes an item's entries before and after, and `drop` takes that back. Its `unseen` has the
+names whose entries are out of date, and the overlay adds to that set once we `subscribe`.
 """
 
 from __future__ import annotations
@@ -64,7 +78,7 @@ class Entries:
         self.in_flight: Layer | None = None  # as of the write pipeline's last query
 
     def extend(self, entries: list[bytes]) -> None:
-        """Add entries, as release 0.5 allowed."""
+        """Add entries. This remains for programs that were written for pyraft-fast 0.5."""
         for entry in entries:
             self.sorted.add(entry)
 
@@ -97,9 +111,8 @@ class Indexer(View):
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
         self.indexes: list[Entries] = []
-        self.sorts_keys = (
-            not table.has_str_keys
-        )  # rather than their names, so that 9 comes before 10
+        # Whether ties are sorted by the decoded keys, so that 9 comes before 10, and not by names.
+        self.sorts_keys = not table.has_str_keys
         # True if the build is done and no item is unreadable or incomplete, so that queries can
         # skip `prepare`.
         self.is_ready = False
@@ -176,6 +189,7 @@ class Indexer(View):
         yield from super()._build(names[::SAMPLE_STRIDE])
         del names[::SAMPLE_STRIDE]
         for index in self.indexes:
+            # From now on, `add` only appends to a bucket. Each `merge` sorts one of them.
             index.sorted.defer()
         yield from super()._build(names)
         for index in self.indexes:
@@ -402,6 +416,8 @@ class Indexer(View):
 
             end = self.end_of(name)
             for index in self.indexes:
+                # This computes the entries of both parts, removes the old ones and adds the new
+                # ones.
                 index.sorted.replace(index.layout.steps, index.layout.list_path, before, after, end)
 
     def _warn_failed_property(self, name: str) -> None:
@@ -463,6 +479,9 @@ class Indexer(View):
             # of it. This release can read that value, so the item cannot have it.
             if gap.is_label and gap.known_fields < equal_fields:
                 continue
+            # `gap.prefix` covers the readable fields before the first unreadable one. The item
+            # could be anywhere among the entries with that prefix, so test if they overlap the
+            # range.
             if first < gap.prefix + TOP and gap.prefix < end:
                 self.table.fetch(name)  # raises, unless the command has replaced the item
 

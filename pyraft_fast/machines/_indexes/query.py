@@ -7,6 +7,16 @@ For an index over owner and price, `by_owner["ann"].values(low=10, high=20)` rea
 
 TOP is greater than whatever follows in an entry, which makes `high` inclusive. A `Query` lives for
 one call, so the layers that its constructor picks are up to date.
+
+An `Index` makes a `Query` for each call, and then uses one of `names`, `keys`, `values`, `count`
+and `page`. They read `_source`, which has up to three layers: the committed entries, the changes in
+flight, and the command's own changes. `take` returns some entries of a range, and `rest_of` the
+range that is left after the last of them.
+
+`layout.queried` has one *column* for each field that a bound can limit, and `layout.kinds` the
+first byte of each column's sort keys. An index *by key* is sorted by the dict's keys, and not by
+fields. `comparable` converts a bound to a value that has a sort key, and `standard` turns a number
+of numpy or an instance of a subclass into the plain Python value.
 """
 
 from __future__ import annotations
@@ -53,8 +63,8 @@ class Query:
         if not self._indexer.is_ready or table.transaction.walk_max:
             indexer.prepare(index)
 
-        # Only a subscript finds the items that have a None.
-        # True makes us search the second sequence of entries too.
+        # Items with a None among their fields are in the second sequence of entries. We search that
+        # only with a subscript, so that `by_owner["ann"]` also finds her items without a price.
         self._has_none = bool(equal)
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
@@ -64,6 +74,8 @@ class Query:
         )
         self._set_range(low, high, equal)
         if index.gaps:
+            # Raise TryAgain if an unreadable item may be in the range. The last argument counts the
+            # leading fields for which the query allows only one value.
             indexer.check_gaps(index, self._first, self._end, len(equal) + count_equal(low, high))
 
         # The command's own changes come on top: a whole new dict, or changes to single items.
@@ -105,6 +117,7 @@ class Query:
             self._first = self._end = b""
             return
         self._first = entry_end(b"", standard(comparable(low[0]))) if low else b""
+        # A zero byte gives the very next byte string, so "ann" is included and "anna" is not.
         self._end = entry_end(b"", standard(comparable(high[0]))) + b"\0" if high else TOP
 
     def _bound(self, equal: tuple[Any, ...], bound: Any) -> bytes | None:

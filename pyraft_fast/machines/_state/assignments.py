@@ -113,6 +113,7 @@ class Assignments:
     def assign(self, store_name: str, attributes: dict[str, Any], name: str, value: Any) -> None:
         """Let a machine's attribute name another dict."""
         table = self._places[store_name][0] if store_name in self._places else attributes[name]
+        # Replacing a dict depends on all its items. This also joins the table to the transaction.
         table.walk()
         if not table.transaction.is_write:
             raise table.transaction.refuse(store_name)
@@ -164,9 +165,11 @@ class Assignments:
                     table.expire(table.key_of(name), seconds)
 
     def checkpoint(self, keep: Callable[[Any], None]) -> Callable[[], None]:
-        """For a savepoint: return a function that brings the present assignments back after `undo`.
+        """Return a function that restores the present assignments, for a savepoint.
 
-        `keep` is called with each assigned dict, so that the savepoint can restore its contents.
+        If the call through `self.other` fails, the savepoint first calls `undo`, which takes back
+        all assignments of the command. The function then repeats those from before the call. `keep`
+        is called with each assigned dict, so that the savepoint can restore its contents.
         """
         saved = [
             (store_name, table, attributes, name, attributes[name])
@@ -227,8 +230,9 @@ def _kind(table: StoredDict) -> type[dict[Any, Any]]:
 def _note_lost_expiries(table: StoredDict, value: StoredDict | AssignedDict) -> None:
     """Have the table warn if a plain dict replaces items that had a deadline.
 
-    Those items will never expire. `unstated` collects the ones for which the command has not said
-    whether it means that.
+    Those items will never expire, which may be an oversight. The table warns about those in
+    `unstated`. We leave out an item if the command has stated its expiry, with `expire` or
+    `set(keep_expiry=False)`, or if it had expired before the command (not `was_there`).
     """
     if not (isinstance(value, AssignedDict) and table.has_deadlines()):
         return
@@ -240,6 +244,7 @@ def _note_lost_expiries(table: StoredDict, value: StoredDict | AssignedDict) -> 
 
 def _encode(table: StoredDict, value: Any) -> list[tuple[str, Any, float | None]]:
     """Return the name, stored value and remaining seconds of each item of an assigned dict."""
+    # `kept` checks a value against the table's type, and encodes it.
     names = map(table.name_of, value)
     return [
         (name, table.kept(table.form, name, item), value.seconds_left(key))

@@ -92,6 +92,7 @@ def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
     """Set an attribute that the class has, but does not annotate. Raises CommandError."""
     own, declared = vars(machine), inspect.getattr_static(type(machine), name, None)
     transaction = own.get("_work")
+    # Outside a command, or for a descriptor such as a property, Python's usual rules apply.
     if transaction is None or not transaction.is_open or hasattr(declared, "__set__"):
         object.__setattr__(machine, name, value)
         return

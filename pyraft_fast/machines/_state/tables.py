@@ -20,6 +20,15 @@ These fields of `StoreView` describe the running command:
 
 If the command may block, `transaction.looks` collects the items that it has read, so that a change
 to one wakes it. There, `self.key` stands for the whole machine.
+
+A view must `enter` the command's transaction before its first use, which sets `is_used` and its
+`overlay`. `StoreView.fetch` returns a decoded value or GONE. `assign` and `remove` both begin with
+`check_write`, which raises if the command may not write. `forget` runs when the command ends.
+
+The keys' form, `names`, converts in both directions with `name(key)` and `key(name)`. Its
+`root.fits(key)` tells whether a key has exactly the declared classes, and `classes` lists the
+records in its type. The rule `has_exact_values` is False at early levels, at which we must treat
+keys as earlier releases did.
 """
 
 from __future__ import annotations
@@ -178,7 +187,10 @@ class StoredDict(StoreView):
         # Values of this class need no check.
         self.kind = None if form.has_limits else form.kind
 
-        # Equal keys may have different names, as Decimal("10.5") and Decimal("10.50") do.
+        # Equal keys may have different names, and `Spellings` then finds the one in use. With
+        # `has_spellings`, the program can write them, like Decimal("10.5") and Decimal("10.50").
+        # With `has_changing_text`, another Python or library may write a key differently, as for
+        # IPv6.
         is_respelled = names.traits.has_spellings or names.traits.has_changing_text
         # Below level 10, the elements of such a set were stored in any order.
         is_respelled = is_respelled or names.traits.has_unsortable_sets
@@ -316,6 +328,7 @@ class StoredDict(StoreView):
         kind = self.names.kind
         if self._is_plain_tuple(key):
             return self._name_of_plain(key)
+        # As in a dict, (1.0, 2.0) must find the key (1, 2), although its text differs.
         if type(key) is tuple and not self.names.root.fits(key):
             return self.name_of(_with_integers(key))
         if type(key) is float and not self.names.is_simple and not self.names.root.fits(key):
@@ -401,6 +414,7 @@ class StoredDict(StoreView):
             self.enter()
         if (self.deadlines or self.has_deadlines()) and self.deadline_of(name) is not None:
             self._assign_expiring(name, value)
+        # The fast path below does not maintain these two.
         elif self.deadlines or self.removed:
             self.assign(name, value)
         elif self.is_simple and type(value) is self.kind and storable(value):
@@ -414,6 +428,7 @@ class StoredDict(StoreView):
 
     def _assign_expiring(self, name: str, value: Any) -> None:
         """Assign to an item that has a deadline. `expiry` explains whether that deadline stays."""
+        # Earlier levels have their own rule, which gives True or False here. The newest gives None.
         overruled = self.transaction.rules.overrule_expiry(self, name, value)
         keep_expiry = False
         if overruled is not None:
@@ -501,6 +516,7 @@ class StoredDict(StoreView):
     def _refuse_misread_key(self, name: str) -> str:
         """Return `name`, but stop `migrate` if this key was stored with another type."""
         if name not in self.set_names and name not in self.changes:
+            # Each reason begins with a path, which is like "orders.keys()" if it concerns the keys.
             for reason in self.misread[self.store_name]:
                 if reason.startswith(f"{self.store_name.partition('.')[2]}.keys()"):
                     self.transaction.stop_migrate(Misread(reason))
@@ -716,6 +732,7 @@ Table.register(StoredDict)
 def _may_change_keys(names: ValueType) -> bool:
     """Whether two keys may have one name, as 7 and "7" do in `int | str`."""
     traits = names.traits
+    # A key that is a string is stored without quotes, so it can look like the JSON of another key.
     takes_any_text = traits.takes_text and StrType in traits.kinds and not traits.is_foreign
     return takes_any_text or traits.has_mixed_scalars or AnyType in traits.kinds
 

@@ -9,7 +9,29 @@ are stored. If it raises, none are. Take `self.orders["a"].state = "shipped"`:
     commit    captures the changes for the log, or stores them if every node runs this write
     end       drops the copies
 
+The runner of a command (`_execution`) makes these calls, except `fetch`, which the program causes.
 When a log entry with captured changes is applied, `StoreView.take` stores them on every node.
+
+A view has an `overlay` only in a write whose changes are captured. So `overlay is not None` also
+tests for such a write. Only there may a result depend on this node's program, since no other node
+has to reach it too. The rule `computes_writes` is False only in old logs.
+
+Unknown fields
+--------------
+A decoded object has no room for the fields that only another release declares, so encoding it would
+lose them. `transaction.unknown` prevents that. Its `fetch` decodes a value and saves those fields
+for each record, and its `keep` encodes a value and puts them back. A fetched record gets its own
+fields again. A new one inherits those of the item that it replaces, unless the write has removed
+that item first. That is a guess, about which `report` warns. So the tracker must also know the
+fetched records that had no unknown fields (`note_plain`), or they could inherit some.
+
+Others that follow a view
+-------------------------
+- `views` has the table's indexes. They `check` a write's changes before `commit`, and `update`
+  themselves once those are stored.
+- `own_changes` lets a command's queries see its own changes, and `key_order` does so for its loops.
+- `transaction.savepoint` must `note` an item before it is fetched or changed, to be able to put it
+  back. `note_order` saves the order of a dict.
 """
 
 from __future__ import annotations
@@ -159,7 +181,8 @@ class MachineTransaction:
         self.default_writer: DefaultRequests[StoreView] | None = None  # while the node serves
         self.savepoint: UndoLog[StoreView] | None = None  # during a call through `self.other`
         self.adopt_decimals()
-        self.on_timers: Callable[[], object] = bool  # called when a timer has changed
+        # Called when a timer has changed. `bool` serves as a function that does nothing.
+        self.on_timers: Callable[[], object] = bool
         self.cluster = cluster  # the id of the node's cluster, or 0 until it is known
         self.in_direct_read = in_direct_read  # whether the command runs in its caller's thread
 
@@ -178,7 +201,11 @@ class MachineTransaction:
         self.copy_decimals = self.decimals.copy  # looking it up is a third of a copy's cost
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
-        """Start a command. Raises CommandError inside a write, whose changes `end` would drop."""
+        """Start a command. Raises CommandError inside a write, whose changes `end` would drop.
+
+        `may_wait` says that the command may block in `Machine.wait`, so we record all that it
+        reads.
+        """
         if self.is_open and self.is_write and not self.in_direct_read():
             self.refuse_nested(self.command, command)
         if self.parts:  # the last `end` has failed, as it may when memory runs out
@@ -372,7 +399,9 @@ class StoreView:
         # The items may lack a field whose default is generated; see `_versions.completion`.
         self.is_incomplete = False
         self.first_defaults: EarlierDefaults | None = None  # if this class has changed a default
-        self.key: Any = store_name  # wakes blocked callers that looked at all items
+        # A blocked caller that depends on all items waits on this key, which every change touches.
+        # When a machine is registered, all its views get the same one.
+        self.key: Any = store_name
         self.alone = (self,)  # spares most commands a new tuple for `transaction.parts`
         self.overlay: Overlay | None = None  # while a call in the write pipeline uses this store
         self.remembered: set[int] = set()  # the ids of the values that `remember` has kept
@@ -564,6 +593,7 @@ class StoreView:
         Without a `name`, the command needs all items.
         """
         transaction = self.transaction
+        # At earlier levels, the command goes on if the default's factory seems to give a constant.
         if not transaction.rules.awaits_default(self, name):
             return
 
@@ -655,6 +685,8 @@ class StoreView:
 
     def _encode(self, form: ValueType, value: Any, before: Any) -> Any:
         """Encode a value by the rules of the cluster's level."""
+        # The last argument turns on the check of constraints. `keep_legacy` gives the encoding of
+        # earlier releases, which all nodes must use until the level has risen.
         if not self.transaction.rules.has_exact_values:
             return form.keep_legacy(value, before, self.transaction.is_write)
         return form.keep(value, before, self.transaction.is_write)
@@ -686,8 +718,9 @@ class StoreView:
                 self.warn_growing(name, value)
 
         # An enum's `_missing_` may have given the command a fallback for a member of a newer
-        # release. Unless the command has changed that field, the stored member must stay.
-        # `rewritten` shows how the value would be encoded if it had changed nothing.
+        # release, which `is_misread` detects. Unless the command has changed that field, the stored
+        # member must stay. `rewritten` shows how the value would be encoded if the command had
+        # changed nothing, and `with_misread` restores the parts in which `stored` equals that.
         if form.has_fallbacks and before is not None and form.is_misread(before):
             before = self._without_dropped(form, before)
             return form.with_misread(stored, before, rewritten(form, before))

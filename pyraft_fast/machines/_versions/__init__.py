@@ -36,10 +36,40 @@ Size decides only how the result travels, since a node must not pause for long:
 
 The other modules
 -----------------
-A `Release` is one class, a `Lineage` all classes of one machine, and the `Registry` all machines of
-a node. `schema` and `description` describe a class for the catalog. On a node, all of this runs in
-the serving thread, under the data lock. The leader's *write pipeline*, which runs the writes of
-machines and logs their changes, also runs the switch.
+`schema` and `description` describe a class for the catalog. On a node, this package runs in the
+serving thread, under the data lock, except in the child processes above. The leader's *write
+pipeline*, which runs the writes of machines and logs their changes, also runs the switch.
+
+The `Registry` holds all machines of a node. It has a `Lineage` for each, with all its classes:
+
+- `entry` is the machine's catalog entry, and `releases` has the program's classes by version.
+- `version` is that of the stored state, or 0 if there is none. `active` is the version whose
+  commands run: the stored one, or for a machine without state, that of the `newest` class.
+- `next` is the class to which a pending migration leads, or None.
+- `examine()` sets `conflict`, which says why this program cannot use the state, or is empty.
+- `holds(field, schema)` tells whether any data are stored for a field.
+- `awaited()` concerns a new machine. Another machine's pending `migrate` may fill it, so it must
+  not serve until then. The result is that other machine's name, or "".
+
+A `Release` is one class. In prose, a *release* is one edition of the whole program.
+
+- `part_of(field)` is the view of the store that holds a field.
+- `losses(field, entry)` says why the class cannot read that field as the entry describes it.
+- `migrated` has the fields that its migration converts, moves or deletes.
+- `dropped` has the paths in `drops` that lie inside records, and `shape.drops` the whole fields.
+- `with_generated` has the fields whose records have a generated default.
+
+These are the main fields of a `CatalogEntry`, besides `version`, `schema` and `labels`:
+
+- `serial` counts the changes to the entry. A step names the serial for which it was made, and has
+  no effect at another.
+- `complete` lists the fields whose values have all their defaults stored.
+- `removed` has the types of the fields that are no longer declared but keep their data, by path.
+- `is_frozen` says that the machine refuses writes, because a large `migrate` runs.
+- `spare` names the stores whose spare store is being loaded or must be emptied.
+- `converting` has the tables whose new values are not all in place after the switch. With
+  `is_computed`, those values wait in spare stores. Without it, the migration is from an old log.
+- `problem` is the text that says why the migration has failed or waits.
 
 Terms
 -----

@@ -44,8 +44,8 @@ class Converter(Conversion):
     methods of a `View`. A small table is converted all at once, in `begin_switch`.
     """
 
-    # An index names its table here, and that table then builds it and has it check writes. We need
-    # neither.
+    # Only the views whose `table` is set are built by the node and asked to check writes. With
+    # None, we are just told of changes.
     table = None
 
     def __init__(self, table: StoredDict, convert: Convert, source: str) -> None:
@@ -65,7 +65,7 @@ class Converter(Conversion):
         self._transaction.views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
 
     def close(self) -> None:
-        """The migration is over, or is given up."""
+        """Stop hearing of the table's writes. Call it once, and only after `follow`."""
         self._transaction.views[self._source].remove(self)  # type: ignore[arg-type]
 
     def update(self, names: Iterable[str]) -> None:
@@ -73,7 +73,11 @@ class Converter(Conversion):
         self.dirty.update(dict.fromkeys(names))
 
     def stop(self) -> None:
-        """Do nothing. Unlike an index, we must follow the table until `close`."""
+        """Do nothing, since we must hear of all writes until `close`.
+
+        `Lineage.stop_views` calls this on all views of a table before its store may be swapped,
+        even for a trial run. An index then forgets its entries.
+        """
 
     def restart(self) -> None:
         """Do nothing when the table is cleared. Values sent for removed items are never used."""
@@ -105,6 +109,8 @@ class Converter(Conversion):
             return super().current(name, stored)
         value = self._convert(name, stored)
         # A converter may give another result each time, so keep the one that `migrate` has seen.
+        # Once the transaction has ended, the caller is `export`, which asks for each item only
+        # once.
         if self._transaction.is_open:
             self.values[name] = value
         return value

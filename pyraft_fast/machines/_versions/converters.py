@@ -9,6 +9,11 @@ valid value with the wrong content:
 - a timer whose arguments its write would misread.
 
 `guarded_step` wraps the function once for a migration, and `converted` calls it for each value.
+
+Here a `step` is a converter, and no log entry. `decode` turns stored bytes into plain lists and
+dicts. `records_in` walks those, and yields each record with its plain `data` and its `unknown`
+fields. `form.root.lower(value, ENCODE)` also gives plain lists and dicts, with the enum members
+still in them.
 """
 
 from __future__ import annotations

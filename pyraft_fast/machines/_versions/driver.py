@@ -8,8 +8,11 @@ The machines of one release may call each other, so they switch together: each w
 rehearsed, and again until all have their values ready. One whose `migrate` needs another's new
 version follows it, after a rehearsal of the whole release.
 
-Jobs run in the serving thread, between commands. So they are generators, which yield the seconds
-that they want to wait. TryAgain ends a job that another step has overtaken.
+The node calls `Registry.drive` again and again, which calls `start` on the leader and `stop` on
+other nodes. Jobs run in the serving thread, between commands. So they are generators, which yield
+the seconds that they want to wait. A job raises TryAgain if its step was lost, another step came
+first, or the nodes' classes have changed. The next `start` then chooses a job anew. A failure of
+the program's code or of the disk is recorded as the entry's `problem`, and retried after a pause.
 
 The steps that jobs submit are methods in `steps`:
 
@@ -22,6 +25,11 @@ The steps that jobs submit are methods in `steps`:
 
 "switched" is proposed under the name COMPUTED_STEP, so that the write pipeline runs `migrate` for
 it. All others go straight into the log, under MIGRATE.
+
+`cluster` is our access to the node. Its `propose` sends an entry to the log and reports no outcome,
+so `_submit` watches the catalog. `machine_offers()` has the classes that each active node has
+announced, by node, machine and version. A node whose announcement is still awaited is listed
+without classes, so no class is shared until then.
 """
 
 from __future__ import annotations
@@ -99,7 +107,7 @@ class MigrationDriver:
         self._serial = 0
         self._unblocked: set[str] = set()  # the fields that `_unblock` has done in this rollout
         self.is_switching = False
-        # The progress of a job that the catalog does not show.
+        # A text for INFO and RAFT.VERSIONS, about work that the catalog does not show.
         self.progress = ""
 
     def start(self) -> None:
@@ -175,7 +183,10 @@ class MigrationDriver:
             yield from self._update_entry(problem=problem, is_frozen=False)
 
     def _remember_code(self, release: Release) -> bool:
-        """Returns whether the migration has been edited under `dev` since the previous call."""
+        """Save the migration's fingerprints, and return whether they replace different ones.
+
+        They survive a reload by `pyraft-fast dev`. Outside that tool, this returns False.
+        """
         codes = release.migration_codes
         return bool(codes) and remember(f"{self._lineage.name}-v{release.version}", str(codes))
 
@@ -187,7 +198,8 @@ class MigrationDriver:
         release = lineage.releases.get(lineage.active)
 
         # First finish or clear away what a migration has left.
-        if entry.is_frozen:  # by a job that was interrupted
+        # No job is running, so a frozen machine is left over from one that was interrupted.
+        if entry.is_frozen:
             return self._update_entry(is_frozen=False)
         if entry.spare:
             return self._submit(MIGRATE, "discard")
@@ -200,7 +212,9 @@ class MigrationDriver:
 
         # The catalog changes only for a class that fits the data, and that all nodes have.
         if release is not None and not lineage.is_recorded(release) and self.is_shared(release):
-            lineage.examine()  # an earlier class may have filled a field that was empty
+            # A class may give an empty field any type. But another node's class may have filled
+            # that field since we last looked, so check again before recording ours.
+            lineage.examine()
         usable = None if lineage.conflict else release
         shared = usable if usable is not None and self.is_shared(usable) else None
         if shared is not None:
@@ -213,7 +227,8 @@ class MigrationDriver:
             return job
 
         if following is not None and self.is_shared(following):
-            # A machine that has failed itself tries again, or two failed ones would wait for ever.
+            # If another machine's migration has failed, we only record that we wait for it. But if
+            # ours has failed too, we retry it. Otherwise each would wait for the other for ever.
             if (obstacle := self._obstacle()) and not entry.has(Problem.FAILED):
                 return None if entry.problem == obstacle else self._update_entry(problem=obstacle)
             return self._migrate(following)
@@ -227,6 +242,8 @@ class MigrationDriver:
             return self._update_entry(complete=[])
         if usable is None or entry.has(Problem.FAILED):
             return None
+        # These fields have generated defaults that the recorded class already had. All nodes have
+        # once agreed on them, so we may store them now.
         fields = usable.recorded_generated(entry) - self._unblocked
         return self._unblock(usable, min(fields)) if fields else None
 
@@ -301,7 +318,9 @@ class MigrationDriver:
         """
         pages = fills(release, field, is_urgent=True)
         what = f"the filling of {self._lineage.name}.{field}"
-        self._unblocked.add(field)  # if it fails, it waits for `_complete`
+        # If the program's code fails below, the field stays in this set. So we do not retry it
+        # during this rollout, and leave it to `_complete`.
+        self._unblocked.add(field)
         try:
             # A page is a tuple. We get 0 at the end, and NotImplemented if the guard declines.
             while isinstance(page := self._guarded(release, partial(next, pages, 0), what), tuple):
@@ -337,7 +356,10 @@ class MigrationDriver:
     def _send_page(
         self, release: Release, field: str, done: int, store_name: str, items: Any
     ) -> Job:
-        """Submit a page from `completion`. Raises TryAgain if the classes have changed."""
+        """Submit a page from `completion`. Raises TryAgain if the classes have changed.
+
+        `done` counts the items looked at so far. `items` has those to rewrite, and may be empty.
+        """
         schema = self._lineage.entry.schema
         count = max(len(release.part_of(field).data), 1)
         self.progress = f"filling {field}: {min(done / count, 1):.0%}"
@@ -355,9 +377,11 @@ class MigrationDriver:
         return self._submit(MIGRATE, "note", entry.encode())
 
     def _submit(self, name: str, step: str, *arguments: Any) -> Job:
-        """Propose a step and wait until it is applied. TryAgain if any other step comes between.
+        """Propose a step and wait until it is applied. `name` is MIGRATE or COMPUTED_STEP.
 
-        An earlier job's switch may still be on its way. A second one would swap the tables back.
+        Raises TryAgain if the step is lost, or if any step that is not this job's has been applied
+        since the job began. Such a step may be the delayed switch of an earlier job. If we went on
+        and switched again, the tables would be swapped back.
         """
         lineage = self._lineage
         loop = self._cluster.loop
@@ -377,7 +401,11 @@ class MigrationDriver:
             raise TryAgain
 
     def _convert_ahead(self, migration: Migration) -> Job:
-        """Send converted values until few are left. The switch takes along the rest."""
+        """Send converted values until few are left. The switch takes along the rest.
+
+        A `Converter` keeps a list of the items to convert, and `left` is its length. `take`
+        converts one, and returns its name and new value, or None as the value if it was removed.
+        """
         converters: dict[str, Converter] = migration.conversions
 
         def count_left() -> int:
@@ -417,6 +445,9 @@ class MigrationDriver:
         """Take the machine to the next version: rehearse, back up, compute and switch."""
         lineage = self._lineage
         migration = Migration(lineage, release, self._executor)
+        # Two sizes decide the path. `is_small` says that the stored state is small enough to
+        # convert at once. `fits_in_switch` concerns only `migrate`, which may touch few items of a
+        # large state.
         is_small = migration.is_small
         fits_in_switch = yield from self._rehearse(release, is_small)
         yield from self._await_others(REHEARSED)
@@ -458,7 +489,9 @@ class MigrationDriver:
         nid = self._cluster.host.nid
         name = f"before-{self._lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
-        # A node alone switches before it serves anybody, while the snapshot is still being written.
+        # We normally wait until the backup is on disk. The exception is a small machine in a
+        # cluster of one node, which should switch before it serves its first caller. It is enough
+        # there that the snapshot has captured the old data.
         yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
         return f"{path} on node {nid}"
 
@@ -469,13 +502,16 @@ class MigrationDriver:
         lineage, release = self._lineage, migration.release
         with ExitStack() as stack:
             for converter in () if is_small else migration.conversions.values():
+                # Until `close`, each item that a command writes is queued for converting again.
                 converter.follow()
                 stack.callback(converter.close)
             convert = _no_job if is_small else partial(self._convert_ahead, migration)
             yield from convert()
             yield from self._await_others(CONVERTED, convert)
 
-            if any(self._others()):  # writes since the rehearsal may make this switch fail
+            # Writes since the rehearsal may make our switch fail. We must find that out before the
+            # other machines switch, so we try it once more.
+            if any(self._others()):
                 self._guarded(release, partial(migration.try_switch, is_small))
             yield from self._await_others(PREPARED, convert)
 
@@ -490,6 +526,8 @@ class MigrationDriver:
             f"{self._lineage.name} is read-only until its `migrate` has walked all items; a "
             "migration with @converts would keep it writable"
         )
+        # Leases cannot be renewed while writes are refused, so we keep extending their deadlines.
+        # The child copies the deadlines at the fork, and `catch_up` adds the later extensions.
         leases = FrozenLeases(migration.plan, self._cluster.loop.time, self._submit)
         yield from self._update_entry(is_frozen=True, problem="")
         yield from leases.extend_if_due()
@@ -565,6 +603,7 @@ class MigrationDriver:
         if not self.is_shared(release):
             raise TryAgain
         self._remember_code(release)
+        # While this is set, the node holds back reads. `switched` makes it resume them.
         self.is_switching = True
         try:
             yield from self._submit(name, *step)

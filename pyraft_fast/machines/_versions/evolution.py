@@ -4,6 +4,14 @@ A field may be removed, because its data stay as those of an unknown field. A ty
 But if `title` vanishes and `subject` appears, the release must say whether that is a rename, or
 every subject would seem empty. It is refused here if `subject` could hold the titles. `renames`
 asks about all other pairs.
+
+`Release.evolution` makes an `Evolution` for one field of a machine. It calls `compare_field` if
+both classes have that field, `bring_back` if only the new one does, and `remove` if only the old
+one does. Any loss makes the node refuse the class, unless it is a rollback.
+
+`aligned` and `in_terms_of` rewrite two descriptions so that they spell the same type in the same
+way. `differences` is the strict comparison, which reports every removed field, and without
+`may_grow`, every addition too. A type `is_bare` if its values are stored without msgpack.
 """
 
 from __future__ import annotations
@@ -124,7 +132,9 @@ class Evolution:
 
         heirs = set()
         for part, inner in stored.items():
-            position = part.partition(".")[0]  # such as "[2]" in a NamedTuple
+            # In a NamedTuple, this is like "[2]", and only the field at that position can be an
+            # heir. Elsewhere it is "", which admits all new fields.
+            position = part.partition(".")[0]
             others = {other: came[other] for other in came if other.startswith(position)}
             if part in declared:
                 self._compare(where + part, inner, declared[part])
@@ -132,6 +142,7 @@ class Evolution:
                 # It stays in `came`, so that other removed fields that it could replace get a loss
                 # too. The loop below must not report it as new.
                 heirs.add(renamed)
+            # A NamedTuple cannot lose a field, even if it has no heir.
             elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
             elif part in old:  # without a "?", so the earlier release requires it

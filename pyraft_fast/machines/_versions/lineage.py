@@ -8,6 +8,35 @@ between them and the machine's catalog entry, and has four jobs:
 - `examine` finds out whether the program fits the state. If not, this node has a *conflict*, and
   refuses the machine's commands.
 - `admit` checks that a call means the same to its caller as to the class in charge.
+
+Without these checks, a class that means cents could read euros, or take them from an older caller.
+
+The order of calls
+------------------
+`follow_catalog` runs whenever the entry has changed. The node calls `examine` before it announces
+its classes, and again when the recorded class changes. Once all nodes share a class that is not
+`is_recorded`, the leader's driver proposes `record`. It then rewrites the values of each
+`incomplete` field, and proposes `filled` for it. For a command, `refusal` says whether this node's
+program can run it at all, and `admit` runs inside its transaction, before the method.
+
+The flags that we set on a class's views
+----------------------------------------
+- `is_incomplete`: an item may lack a generated default, and a read that meets one gets TryAgain.
+- `first_defaults`: if one release adds `vat = 19` to a record and the next changes that to 7, old
+  items that still lack the field must go on reading 19, its *first default*.
+- `conversion` finds an item's converted value while the store still has the old one.
+- `may_drop`: writes delete the records' fields that `drops` names.
+- `retyped` has the empty fields whose type this class changes. Writes to them get TryAgain until
+  the class is recorded, since other nodes could not read the values.
+
+Descriptions and levels
+-----------------------
+A class has two descriptions: `release.current`, and the one that pyraft-fast 0.8 gives it, which
+`is_former`. `release.description` is whichever kind the entry has, and `release.schema` and
+`labels` come from it. The rule `has_own_codecs` (level 9) lets new entries have the current kind.
+
+Other rules say which fields of the entry all nodes know, as `records_drops` does for `drops`. The
+rule `computes_writes` is False only in old logs.
 """
 
 from __future__ import annotations
@@ -180,7 +209,7 @@ class Lineage:
         return release.dropped.keys().isdisjoint(declared)
 
     def _kept_fields(self, release: Release) -> set[str]:
-        """The fields that a class takes over from the catalog's entry without a converter."""
+        """The recorded fields that a class can read as they are, and neither converts nor drops."""
         entry = self._entry
         names = entry.schema.keys() - self._replaced(release)
         return {name for name in names & release.schema.keys() if not release.losses(name, entry)}
@@ -220,7 +249,8 @@ class Lineage:
         """The fields whose values lack none of the defaults of a class."""
         entry = self._entry
         names = self._kept_fields(release).intersection(entry.complete) if entry.complete else set()
-        # The commands have changed, so the records in timers' arguments may lack new fields.
+        # A timer stores a command's arguments. If the commands have changed, the records among
+        # those arguments may lack new fields, although the schema of the timers' table is the same.
         if not self._has_calls(release):
             names -= release.shape.timers.keys()
         return {name for name in names if entry.schema[name] == release.schema[name]}
@@ -233,7 +263,7 @@ class Lineage:
         return release.description.calls.items() <= self._entry.calls.items()
 
     def _to_record(self, release: Release) -> Description:
-        """The description that the next entry gets."""
+        """Return the description to record: the current kind, once the level allows it."""
         is_current = self.transaction.current_rules().has_own_codecs
         return release.current if is_current else release.description
 
@@ -256,24 +286,32 @@ class Lineage:
             for name in self._complete_fields(release)
             if new.schema[name] == entry.schema[name]
         )
+        # The defaults of single values. One may be a record, to which `completed` adds the fields
+        # that it lacks. `writer_of` gives the encoding that all nodes can read at this level.
         recorded["defaults"] = {
             name: packb(rules.writer_of(fields.forms[name]).completed(stored))
             for name, stored in fields.defaults.items()
         }
 
+        # No rollback leads back across a migration, so a new version starts without this list.
         if entry.version == release.version:
             recorded["former"] = self._former_checksums(release, new)
         if rules.records_drops:
             recorded["drops"] = sorted(release.dropped)
         if rules.records_kinds:
+            # A restore from a backup needs to know the ready-made class and the fields of timers.
             recorded["kinds"] = release.kinds
         if rules.keeps_removed_fields:
             recorded["removed"] = self._removed(release)
+            # The labels of each command's arguments. Those of earlier classes' commands stay, since
+            # timers may still wait for them.
             recorded["calls"] = entry.calls | new.calls
-            # Release 0.8 counts some fields as dropped that it has not found. So when we replace
-            # its kind of description, they are all dropped once more.
+            # `drops` has the paths to delete, and `dropped` those that are done. Release 0.8 cannot
+            # look inside some types, but marks the paths in them as done too. So when we replace
+            # its kind of description, we empty the list, and the leader deletes all of them again.
             dropped = entry.dropped if new is release.description else []
             recorded["dropped"] = sorted(release.dropped.keys() & dropped)
+            # The arguments that the tool `pyraft-fast log` must hide.
             recorded["secrets"] = new.secrets
             recorded["withdrawn"] = self._withdrawn(release)
             recorded["texts"] = self._texts(new)
@@ -325,7 +363,10 @@ class Lineage:
             if self.holds(name, schema):
                 removed |= release.evolution(name, entry).removed
 
-        # A field leaves the list when it is declared again, or when a migration deals with it.
+        # A field leaves the list when it is declared again, or when a migration deals with its
+        # top-level field, which is the path up to the first "." or "[". `proper_paths` usually
+        # returns the path itself. In a very large type, a record is described at only one of its
+        # paths, which the new class may have changed.
         declared = set(release.schema)
         for name, described in release.schema.items():
             declared |= record_fields(name, described)
@@ -354,6 +395,7 @@ class Lineage:
         if release.shape.timers:
             for name, new in (entry.calls | release.description.calls).items():
                 before = [entry.withdrawn.get(f"{name}()", {}), entry.calls.get(name, {})]
+                # A key like "ship()" stands for the arguments of the timers that call `ship`.
                 members[f"{name}()"] = withdrawn(before, new)
         return {name: lost for name, lost in members.items() if lost}
 
@@ -370,7 +412,9 @@ class Lineage:
         former = self._entry.former
         if not former:
             return False
-        # The checksum does not tell `str` from a type that rewrites its text.
+        # A class that turns `str` into `HttpUrl` has the same checksum, but would rewrite stored
+        # strings. `parsed_texts` finds those. Such a class must not pass for a rollback, because a
+        # rollback skips the checks of types.
         if any(release.parsed_texts(name, self._entry) for name in release.description.texts):
             return False
         return release.description.checksum in former or release.former_checksum in former
@@ -396,7 +440,8 @@ class Lineage:
             return False
 
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        # If the class no longer lists a path as dropped, the entry must forget that path too.
+        # If the class no longer drops a path, the entry must stop listing it as done. Otherwise a
+        # later class that drops it again could skip the deletion.
         has_drops = release.dropped.keys() >= {*entry.dropped}
         return has_defaults and has_drops and entry.labels == release.labels
 
@@ -542,6 +587,8 @@ class Lineage:
             for name in release.schema.keys() & entry.removed.keys():
                 problems += release.losses(name, entry)
 
+        # Callers with the recorded class send enum members by number, so the numbers must stay.
+        # Other changes to a write's parameters matter only if a stored timer calls that write.
         problems += release.misread_calls(entry)
         for name in entry.calls:
             changes = release.timer_losses(name, entry)
@@ -551,6 +598,7 @@ class Lineage:
         return problems
 
     def _conflict_text(self, version: int, problems: list[str]) -> str:
+        # Some losses already name their remedy: an annotation, or an enum member to declare again.
         is_advised = "Stored(" in problems[0] or REDECLARE in problems[0]
         advice = "For any other change," if is_advised else "Undo the change, or"
         text = (
@@ -559,7 +607,9 @@ class Lineage:
             "migration"
         )
 
-        # Release 0.8 leaves other types to pydantic on Python 3.10 than on later ones.
+        # Release 0.8 records a type as CUSTOM if it leaves that type to pydantic, which depends on
+        # the version of Python. So a new Python alone can cause this conflict. RAFT.UPGRADE raises
+        # the level, after which the catalog gets the current kind of description.
         if f"stored as {CUSTOM}" in text:
             text += (
                 ". If only Python has changed, first run this program on the earlier Python, "
@@ -604,9 +654,10 @@ class Lineage:
         return TryAgain(f"{text}; {reason}")
 
     def admit(self, release: Release, method: Method, called: str) -> bool:
-        """Raise unless a call by the name `called` may run `method` now. Returns as `stamp` does.
+        """Raise unless `method` may run now. Returns whether `stamp` has changed the state.
 
-        For a write the verdict depends on replicated data alone, so all nodes reach the same one.
+        `called` is the name as the caller sent it, such as "seats.sell@2". For a write the verdict
+        depends on replicated data alone, so all nodes reach the same one.
         """
         version = self.version or release.version
         if version != release.version:
@@ -639,8 +690,9 @@ class Lineage:
             # Every node runs this call, so the verdict must not depend on its other classes.
             fits = method.since <= wanted
         elif not rules.refuses_renumbered_calls and method.since == wanted:
-            # From level 6, `since` leaves out versions whose enums had other numbers, and callers
-            # name a later one. Before that, a caller with this very class may still send `since`.
+            # `serves` excludes the versions in which an argument's enum had other numbers, even the
+            # version `since` itself. From level 6, callers therefore pin a later version. Below it,
+            # a caller with this very class may still pin `since`, and we must not refuse it.
             fits = True
         else:
             fits = method.serves(wanted) or self._serves_through_other(method, version, wanted)
@@ -669,9 +721,10 @@ class Lineage:
         """
         transaction = self.transaction
         active = self.active
-        # While this machine is rolled out, an unchanged caller names its new class on some nodes
-        # and its old class on others. All of them must run the old one.
-        # But once the caller has been migrated itself, it `needs` the version from its own release.
+        # We accept any version in charge from `least` to `wanted`. Suppose Shop calls Bank, whose
+        # version 2 is being rolled out. Shop's code names version 2 on the upgraded nodes, but must
+        # go on working with version 1, so `least` is 1. If Shop was itself migrated in the release
+        # that brought Bank 2, it may rely on that version. Its entry's `needs` then has the 2.
         least = min(wanted, caller.entry.needs.get(self.name, 1))
         if transaction.command.endswith(".migrate") and transaction.rules.computes_writes:
             # `migrate` needs the new class. If it stored cents in the old one, that machine's
@@ -698,9 +751,11 @@ class Lineage:
             )
 
     def stamp(self, release: Release) -> bool:
-        """Note the version among the fields of a machine that has no catalog entry.
+        """Set the hidden field VERSION if the machine has no entry. Returns whether it changed.
 
-        Returns whether anything changed.
+        A new machine takes writes before the leader has recorded it. Without this field, the data
+        of a class with `version=3` would be taken for version 1. The assignment is part of the
+        running command, and `before` gives the field's value without that command's changes.
         """
         fields = release.machine._fields
         version = release.machine.machine_version

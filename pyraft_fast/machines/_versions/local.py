@@ -3,6 +3,10 @@
 A user's test is worth something only if it takes the path that production takes with the same data.
 So we replace the driver's surroundings, and none of its decisions. There are no other nodes to wait
 for, no snapshot is written, and what would run in a child process runs in this one.
+
+A driver's *job* is a generator. It proposes one log entry through its host, and yields until that
+is applied. `LocalHost` only collects the entry, and `local_entries` hands it to its caller before
+it resumes the job. Since this host lists no nodes, every class counts as shared.
 """
 
 from __future__ import annotations
@@ -143,6 +147,7 @@ class LocalDriver(MigrationDriver):
         return True
 
     def _report(self, error: Exception) -> Job:
+        """Keep a job's error for `local_entries` to raise, and also record it in the catalog."""
         self.failure = error
         return super()._report(error)
 
@@ -150,6 +155,7 @@ class LocalDriver(MigrationDriver):
         return FinishedJob(function)
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
+        """Call the program's code directly, without a node's time limit."""
         return function()
 
     def _back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:

@@ -1,12 +1,21 @@
 """Tells which of two releases should run a write: the one that knows the added fields.
 
-Suppose a release adds `paid` to `Order`, and the leader still has the old class. Old code cannot
-know that `replace(order, state="sent")` keeps `paid`, and that a new `Order(...)` under the same
-key does not. So nodes with different classes exchange *outlines*, which list their fields and the
-signatures of their writes. The write pipeline then lets the newer release run the older one's
-calls.
+Suppose a release adds `paid` to `Order`, and the leader still has the old class. To the old class,
+`paid` is an unknown field. If a write changes an order in place, that field is simply kept. But if
+it stores another object under the same key, we must guess, and we copy the field over. That is
+right for `replace(order, state="sent")`, but it makes a brand-new `Order(...)` count as paid. A
+node with the new class need not guess.
 
-A release that only removes a field is not newer in this sense, and neither is the one before it.
+So nodes with different classes exchange *outlines* (`own`, `learn`), which list their fields and
+the signatures of their writes. The leader normally runs all writes. During a rollout it can pause,
+and let a follower run some calls and propose their changes. Its write pipeline asks us:
+
+- `is_newer_here`: may the leader run calls from a sender with other types? If not, the sender does.
+- `newer_node`: which follower should run the calls if they meet an unknown field on the leader?
+
+*Newer* means only that a release has added a field, and the other one has added none. If release 2
+merely removes a field of release 1, neither counts as newer: release 2 knows no additional field,
+and the additional field of release 1 is no longer wanted.
 
 A *batch* is a group of calls that one node sends to the leader. Below, `names` has the command of
 each call, and `code` is the batch's checksum of their types. A `nid` is a node's id.
@@ -36,7 +45,10 @@ OWN: Final = ""  # in place of this node's id
 class Signature(msgspec.Struct, array_like=True):
     """The parameters and the answer of a write."""
 
-    code: int  # a checksum of its types; its share in the schema checksum of a batch
+    # A checksum of the write's parameters and answer, and of its machine's whole schema and labels.
+    # So a new field in the state changes it too. A batch's `code` is the sum over its calls, plus
+    # 1.
+    code: int
     version: int
     since: int  # the version since which it has meant the same
     least: int  # the number of required arguments
@@ -66,7 +78,8 @@ class StateOutline(msgspec.Struct, array_like=True):
     """The class that a node has for a machine's state."""
 
     version: int
-    # Of its schema and labels. If `CatalogEntry.former` has it, deploying the class is a rollback.
+    # The checksum of the class's schema and labels. `CatalogEntry.former` lists those of the
+    # classes that were in charge before, which lets us recognise a rollback.
     checksum: int
     fields: frozenset[str]  # paths, such as "orders" and "orders[].paid"
 
@@ -106,6 +119,7 @@ class Outlines(PeerReleases):
         self._verdicts.clear()
 
     def forget(self, nid: str) -> None:
+        """Drop a node's outline. Its cached verdicts go unused until `learn` clears them."""
         self._outlines.pop(nid, None)
 
     def is_newer_here(self, names: Sequence[str], code: int) -> bool:
@@ -119,11 +133,14 @@ class Outlines(PeerReleases):
     def _newer_than_sender(self, nids: Iterable[str], names: Sequence[str], code: int) -> list[str]:
         """Return those of `nids` that are newer than a batch's sender, and accept all its calls.
 
-        A batch does not name its release. We find that as the outline whose signatures add up to
-        the batch's `code`.
+        A batch does not name its release. We take the first outline whose signatures add up to the
+        batch's `code`, and return no node if there is none. Several outlines may match. They then
+        agree on these writes and on the fields of their machines, but may differ in other machines.
         """
         self._refresh()
-        for sender, outline in self._outlines.items():  # this node comes first
+        # Our own outline is the first. So a batch with our types is taken to be from our release,
+        # and we never count as newer than its sender.
+        for sender, outline in self._outlines.items():
             if _code_of(outline, names) == code:
                 distinct = set(names)
                 return [

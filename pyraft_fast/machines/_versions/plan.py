@@ -3,6 +3,11 @@
 Stored bytes do not say what they mean: 100 may be euros or cents, and 2 may be PAID or HELD. The
 catalog has their types, and only the chain of classes has their units. So these checks compare the
 new class with both, before any of its code runs. Each refusal says how to fix the program.
+
+`Migration` makes a `Plan`, and calls `check` before each run of `migrate`. Only `check_not_skipped`
+comes after that run. A type is a nested dict from `schema`. A table's is {TABLE: {".keys()": the
+keys' type, "[]": the values' type}}, and `record_fields` lists the paths of all records' fields in
+a type.
 """
 
 from __future__ import annotations
@@ -136,6 +141,8 @@ class Plan:
         """
         kind = self.release.shape.kind
         stored = self.lineage.releases.get(self.source)
+        # There is no such risk if the class builds on the stored one, or has a `migrate` that is
+        # due. Without the stored class, we cannot tell.
         if stored is None or issubclass(kind, stored.shape.kind) or self.runs_migrate:
             return
 
@@ -201,6 +208,7 @@ class Plan:
 
     def _check_drops(self) -> None:
         """Refuse a `drops` that would delete nothing, or far more than its author seems to mean."""
+        # With `subject` stored as "title", drops=["subject"] would match no data.
         for stored, attribute in self.release.shape.stated.items():
             if (
                 attribute in self.drops
@@ -209,7 +217,8 @@ class Plan:
             ):
                 raise CommandError(f"drops takes stored names, and {attribute} is {stored!r} there")
 
-        # If the class has only lost some fields of a record, those were meant, and not the records.
+        # Suppose `users` is still declared, and its records have only lost `phone`. An author who
+        # writes drops=["users"] then probably means "users[].phone", and would lose all users.
         for name in filter(self.holds, self.drops):
             old = record_fields(name, self.stored.schema[name])
             new = record_fields(name, self.release.schema.get(name, {}))

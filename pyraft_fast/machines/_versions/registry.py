@@ -6,7 +6,17 @@ classes (`examine`), drives migrations while it leads (`drive`), applies their l
 `Lineage` or `MigrationDriver`. Timers are read here too, since only the class in charge can read
 them.
 
-A node's *offers* are the classes that it has announced, by machine and version.
+Machines are registered with `add`. `attach` follows when the node starts serving, and must precede
+`drive`, `is_due`, `needing` and `report`.
+
+A node's *offers* are the classes that it has announced, by machine and version. Each has a
+fingerprint (`code`), and says whether it fits the stored state. `cluster.machine_offers()` has
+those of all active nodes. Migrations wait until these agree, so that no node is left without a
+class for the new state.
+
+The `executor` runs the writes of machines. Between its `begin` and `end`, `run` computes a write's
+changes without storing them, and its `apply` stores them. For a switch, `run` calls our
+`compute_switch` on the leader, and `apply` calls `finish_switch` on every node.
 """
 
 from __future__ import annotations
@@ -44,7 +54,7 @@ INTERNAL_MACHINES: Final = (
 
 
 class Registry(MachineVersions):
-    """Holds the lineages and their drivers. `MachineVersions` documents the inherited methods."""
+    """Holds the lineage and the migration driver of each machine."""
 
     def __init__(
         self, transaction: MachineTransaction, executor: Executor, old_logs: OldLogs
@@ -53,11 +63,13 @@ class Registry(MachineVersions):
         self._transaction = transaction
         self._old_logs = old_logs
         self.lineages: dict[str, Lineage] = {}
+        # Compares our classes with those of other nodes, to choose the node that runs a write.
         self.releases = Outlines(lambda: self.lineages, executor.schema_checksums)
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
         self._has_versions = False  # whether any class has a version above 1
-        self.is_driven = True  # a test cluster uses `local_entries` instead
+        # Whether `drive` starts jobs. A test cluster turns it off, and uses `local_entries`.
+        self.is_driven = True
 
     def add(self, lineage: Lineage) -> None:
         """Register a machine. The dicts are replaced, since the serving thread may walk them."""
@@ -67,6 +79,11 @@ class Registry(MachineVersions):
         self._owners = {**self._owners, **dict.fromkeys(names, lineage)}
 
     def attach(self, cluster: MigrationHost) -> None:
+        """Connect to a node that starts serving.
+
+        From now on, reads can have missing defaults stored through its log, and commands get copies
+        of the calling thread's decimal context.
+        """
         self.cluster = cluster
         self._transaction.default_writer = DefaultWriter(cluster)
         self._transaction.adopt_decimals()
@@ -108,7 +125,10 @@ class Registry(MachineVersions):
         ]
 
     def needing(self, nid: str) -> list[str]:
-        """Return the machines that all nodes have, but whose data only the node `nid` can use."""
+        """Return the machines that all nodes have, but whose data only the node `nid` can use.
+
+        RAFT SHUTDOWN refuses to stop such a node, since no other could serve these machines.
+        """
         nodes = self.cluster.machine_offers()
         machines = []
         for name in self.lineages:
@@ -124,6 +144,7 @@ class Registry(MachineVersions):
         return machines
 
     def warnings(self) -> list[str]:
+        """Return texts for the node's log: stored machines without a class, and likely mistakes."""
         databases = self._transaction.databases
         unclaimed = (
             databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*INTERNAL_MACHINES}
@@ -147,6 +168,7 @@ class Registry(MachineVersions):
         A release may move data into a new machine, from the `migrate` of an old one. Until that has
         run, the new machine would seem empty to its callers.
         """
+        # A machine that is recorded, or has older data of its own to migrate, is not new.
         if lineage.entry.version or lineage.next or lineage.name in INTERNAL_MACHINES:
             return ""
         if self._has_versions:
@@ -157,13 +179,18 @@ class Registry(MachineVersions):
         return ""
 
     def in_order(self) -> list[Lineage]:
-        """The machines, with those last that wait for another, or whose `migrate` may call one."""
+        """Return the machines in the order in which to migrate them.
+
+        Those without a `migrate` come first, since a `migrate` may call their new versions. New
+        machines that a `migrate` may fill come last.
+        """
         lineages = self.lineages.values()
         return sorted(
             lineages, key=lambda lineage: (bool(lineage.awaited()), lineage.newest.has_migrate)
         )
 
     def watch_timers(self, changed: Callable[[], object]) -> None:
+        """Call `changed` whenever a timer is stored or removed."""
         self._transaction.on_timers = changed
 
     def timers_changed(self) -> None:
@@ -214,13 +241,14 @@ class Registry(MachineVersions):
         }
 
     def misfit_timers(self) -> list[str]:
-        """The timers that would fail before their write begins. It reads all of them."""
+        """Describe the timers that this program could not call. This reads all timers."""
         return [
             f"{count:,} of the timers in {name} would fail: {why}"
             for name, (why, count) in self._read_timers(lambda table: table.misfits().items())
         ]
 
     def timer_counts(self, is_strict: bool = False) -> list[dict[str, Any]]:
+        """Count the waiting, failing and held timers of each field. An operator can hold timers."""
         return [
             counts for _, counts in self._read_timers(lambda table: [table.counts()], is_strict)
         ]
@@ -236,12 +264,14 @@ class Registry(MachineVersions):
         raise CommandError(f"{field!r:.100} is not a field of timers; RAFT.TIMERS lists those")
 
     def machine_of(self, command: str) -> str:
+        """Return the machine that has a command in any of its versions, or ""."""
         return self._owners[command].name if command in self._owners else ""
 
     def stored_version(self, machine: str) -> int:
         return catalog.stored_version(self._transaction.databases, machine)
 
     def kinds_of(self, machine: str, version: int) -> Kinds | None:
+        """Return a class's ready-made base and fields of timers, which a restore must adjust."""
         lineage = self.lineages.get(machine)
         return None if lineage is None else lineage.releases.get(version, lineage.newest).kinds
 
@@ -249,6 +279,7 @@ class Registry(MachineVersions):
         return self._owners[command].active
 
     def refusal(self, command: str, version: int = 0) -> RaftException | None:
+        """Return the error if the stored state keeps this node from running a command."""
         lineage = self._owners.get(command)
         return None if lineage is None else lineage.refusal(command, version)
 
@@ -264,9 +295,14 @@ class Registry(MachineVersions):
 
     @property
     def is_switching(self) -> bool:
+        """Whether a switch is on its way through the log. The node holds back reads meanwhile."""
         return any(driver.is_switching for driver in self._drivers.values())
 
     def drive(self, leads: bool) -> None:
+        """Start the jobs that are due if this node leads, and otherwise abandon those that run.
+
+        Do not call this while a log entry is being applied.
+        """
         for driver in map(self._driver, self.lineages.values()):
             if leads and self.is_driven:
                 driver.start()
@@ -297,11 +333,12 @@ class Registry(MachineVersions):
         """Apply one of the log entries of `steps`.
 
         `words` is [name, machine, serial, step, *arguments]. The name is COMPUTED_STEP for a switch
-        whose `migrate` has yet to run. The executor calls `compute_switch` and `finish_switch` for
-        it.
+        whose `migrate` has yet to run. `node` is unused, but every handler takes it.
         """
         # Tools and forked copies have no write pipeline, so they compute the switch right here.
         if words[0] == COMPUTED_STEP:
+            # The empty list says that no other writes are in flight. The lambda turns an exception
+            # into the call's error reply.
             self.executor.begin([])
             result = self.executor.run(words, lambda name, error: CommandError(repr(error)))
             self.executor.end()
@@ -327,13 +364,20 @@ class Registry(MachineVersions):
         return values
 
     def finish_switch(self, words: list[Any], values: Any, store_changes: Any) -> None:
-        """Apply the switch's log entry, with the result of `compute_switch`."""
+        """Apply the switch's log entry, with the result of `compute_switch`.
+
+        `values` has the converted items by store, or is None if the leader's run has failed.
+        `store_changes` is a function that stores the changes of `migrate`.
+        """
         MigrationSteps(self._transaction, words[1], self.lineages).apply(
             *words[2:], values, store_changes
         )
 
     def local_entries(self, *lineages: Lineage) -> Iterator[list[Any]]:
-        """The entries that migrate some machines, or else all; see `local.local_entries`."""
+        """Yield the log entries that migrate these machines, or all, without waiting for nodes.
+
+        The caller must apply each entry before it takes the next.
+        """
         return local_entries(list(lineages) or self.in_order(), self.executor)
 
     def _migrate_all(self) -> None:
@@ -392,6 +436,7 @@ class Registry(MachineVersions):
         return driver is not None and driver.is_shared(self.lineages[machine].newest)
 
     def summaries(self) -> list[dict[str, Any]]:
+        """Return each machine's name, version and number of items, not counting timers."""
         summaries = []
         for name, lineage in sorted(self.lineages.items()):
             tables, timers = lineage.newest.tables, lineage.newest.shape.timers

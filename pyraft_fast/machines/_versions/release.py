@@ -3,6 +3,19 @@
 A `Release` answers two kinds of questions. Can this class use the data that a catalog entry
 describes (`losses`, `timer_losses`, `misread_calls`)? And does another node have the same class
 (`code`, `types`)? The `Lineage` and the driver act on the answers.
+
+Types are compared by two helpers. `Evolution` allows wider types and removed fields, and collects
+its `losses` and the `removed` paths. The stricter `schema.losses` allows no removal. Three more
+compare labels, and each returns losses:
+
+- `relabelings`: a name stands for other data, as when PAID goes from 1 to 2.
+- `reuses`: a new enum member has the number of a *withdrawn* one, which a rollback has taken away
+  although stored values may still hold it.
+- `replacements`: a record in a command's arguments has lost one field and gained another.
+
+The parameter `stored` is the catalog entry. Like a description, it has `calls`, the labels of each
+command's arguments, and `texts`, which is True for each path that is declared as a plain `str`. A
+class's `machine_version` is 0 if it states none, which means version 1.
 """
 
 from __future__ import annotations
@@ -75,13 +88,17 @@ def _relies_on(kind: type[Machine], base: Any) -> bool:
 
 
 class Release:
-    """One class of a machine, with its instance and its tables on this node."""
+    """One class of a machine, with its instance and its tables on this node.
+
+    `former_shape` gives a shape the codecs of pyraft-fast 0.8, which apply below level 9.
+    """
 
     def __init__(self, machine: Machine, former_shape: Callable[[Shape], Shape]) -> None:
         self.machine = machine
         self.shape = shape_of(type(machine))
         self.current = Description(self.shape, is_former=False)
-        self.has_former_entry = False  # whether the catalog has the `former` kind of description
+        # Whether the catalog describes types as release 0.8 does. `Lineage` keeps this up to date.
+        self.has_former_entry = False
         self._former_shape = former_shape
 
         self.version = self.shape.version
@@ -147,8 +164,9 @@ class Release:
     def recorded_generated(self, stored: catalog.CatalogEntry) -> set[str]:
         """Return the fields whose generated defaults can be stored even during a rollout.
 
-        The catalog must know each such default's field, which shows that all nodes have had it.
-        Fields in which this class drops something are left out.
+        A field qualifies if the recorded schema already has all its records' fields with such a
+        default. All nodes have then had them, so we store nothing that only this node's class
+        wants. Fields in which this class drops something are left out.
         """
         recorded = set()
         candidates = set(self.with_generated) - set(self.dropped.values())
@@ -222,6 +240,7 @@ class Release:
 
         It is None if it equals the current one, or if a type is too large to describe in that way.
         """
+        # `homes_in` is empty unless a type has more than 10,000 paths.
         if any(homes_in(form.codec) for form in self.shape.forms):
             return None
         return None if self.former.checksum == self.current.checksum else self.former.checksum
@@ -271,7 +290,8 @@ class Release:
                 path: {member: value for member, value in names.items() if value.isdigit()}
                 for path, names in stored.calls[name].items()
             }
-            # Otherwise those callers are refused anyway. One example for each command is enough.
+            # If the command does not serve the stored version, its old callers are refused, and
+            # cannot be misread. One example for each command is enough.
             if self.shape.methods[name].serves(stored.version):
                 problems += relabelings(name, old, self.description.calls[name], "sent")[:1]
         return problems
@@ -297,17 +317,22 @@ class Release:
         evolution = Evolution(stored.removed, stated, self.dropped)
 
         if old is None:  # the field is new, or returns after a removal
+            # This adds a loss if data left under that name do not fit the new type.
             evolution.bring_back(field, new[field])
         elif field in new:
             evolution.compare_field(field, old, new[field])
         elif self.version != stored.version:  # a migration must convert or drop it
             evolution.losses += differences(field, old, None)
         else:
-            # The field is removed within a version, so check whether it may have been renamed.
+            # The field is removed within a version. `remove` adds a loss if one of the new fields
+            # (`came`) looks like it under another name. Only timers can take over from timers. The
+            # "" is the path of the machine itself, and the last argument counts the removed fields.
             heirs = self.shape.timers if is_timers(old) else new
             came = {name: new[name] for name in heirs if name not in stored.schema}
             evolution.remove("", field, old, came, len(stored.schema.keys() - new))
-            if is_timers(old) and not evolution.losses:  # only a rollback may leave timers behind
+            # Timers in a removed field would never fire, so that is a loss too. A rollback may
+            # still leave them behind, since `Lineage` ignores its losses.
+            if is_timers(old) and not evolution.losses:
                 evolution.losses += differences(field, old, None)
         return evolution
 

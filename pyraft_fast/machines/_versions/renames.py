@@ -1,9 +1,10 @@
 """Notices a release that removes one field and adds another, and asks whether it is a rename.
 
 Suppose `title` vanishes and `headline` appears. If the author meant to rename or move the field,
-every headline would seem empty. `evolution` refuses the likely cases. This module covers all other
-pairs, whatever their names, types and machines, so it only produces a message. The node logs that,
-and the check of a release reports it.
+every headline would seem empty. `evolution` refuses the release if both fields are in the same
+class, and the new one could hold the old data or shares a word with the old name. This module
+covers all other pairs, even across machines. Those are often unrelated, so it only produces a
+message. The node logs that, and the check of a release reports it.
 
 The program can settle the question in three ways:
 
@@ -71,8 +72,8 @@ def _changed_release(lineage: Lineage) -> Release | None:
     if release.schema == lineage.entry.schema or lineage.is_former(release):
         return None
     if lineage.awaited() or (lineage.next and release.runs_migrate(lineage.version)):
-        # A `migrate` is about to run, and may carry the data over. It is this machine's own, or
-        # with `awaited()`, that of another machine, which may fill this new one.
+        # A pending `migrate` may copy the data into the new fields. `awaited()` covers the case in
+        # which this machine is new, and the `migrate` belongs to another machine.
         return None
     return release
 

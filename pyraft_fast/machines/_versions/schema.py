@@ -16,6 +16,16 @@ catalog also has *labels*, which say what each name in the program stands for in
 texts are both stored and shown in messages, so they must not be reworded.
 
 With `is_former`, a function gives what pyraft-fast 0.8 records; see `description`.
+
+We describe a type by walking its *codec*, a tree that mirrors the annotation. `steps_of` gives a
+codec's children, each with its part of the `path`, and with a second spelling for the paths of
+labels, which also names a union's alternative: ".pet(Dog).name". `places_in` yields each codec of
+the tree with that spelling, and with `is_outermost`, which is False where a record only repeats. A
+`Scalar` is a leaf, whose `infos` have msgspec's description of each alternative. CUSTOM names a
+class whose structure we cannot see.
+
+Before a comparison, `aligned` resolves references, and `in_terms_of` translates the names that
+another release of pyraft-fast or Python has given to the same alternatives.
 """
 
 from __future__ import annotations

@@ -13,6 +13,11 @@ Methods are looked up by the name in the log, so they cannot be renamed. The usu
 
 Afterwards, `discard` empties the spare stores. No step runs a converter or `migrate`, so a node can
 apply them all without the machine's class.
+
+`Registry` makes a `MigrationSteps` for each log entry, and calls `apply`. A step's `data` is an
+encoded `CatalogEntry`. `databases.change(name, MIGRATE, function)` calls the function with that
+store and returns its result; MIGRATE is the command to which the digest attributes the change.
+`transaction.store` is the node's main database, whose `version` is the current log index.
 """
 
 from __future__ import annotations
@@ -71,11 +76,13 @@ class MigrationSteps:
         if step == DEFAULTS_STEP:
             self._store_defaults(serial, *arguments)
             return
-        # A step that this class lacks was proposed for another level.
+        # Old logs have other steps, which `_legacy` applies. One that was proposed just before the
+        # level rose may arrive here, and is ignored.
         if serial != before.serial or not hasattr(self, step):
             return
 
-        # Writes that the leader has run ahead did not see this step, so their results must be void.
+        # The leader may have computed writes that follow in the log from the state before this
+        # step. `outdate` makes all nodes skip their results, so that they run again.
         outdate(store)
         lineage = self._lineages.get(self._machine)
         usable = lineage and (lineage.active, lineage.conflict)
@@ -107,6 +114,8 @@ class MigrationSteps:
         if self._transaction.feed is not None:
             self._transaction.feed.replaced()
 
+        # A `meaning` is a command's encoded version, and an empty one removes the command. Even
+        # without changes, `agree` makes the node look at its machines' commands again.
         commands = {**store.agreement.commands}
         for name, meaning in changes.items():
             commands.pop(name, None)
@@ -118,6 +127,8 @@ class MigrationSteps:
         """Store the entry that the leader has sent, with a new schema, a problem or a freeze."""
         # Only the steps that move items may change a conversion's progress.
         entry = decode(data).but(converting=self._entry.converting)
+        # A note must not change the version of existing data. A machine that was empty when the
+        # note was proposed may since have been written by a class of another version.
         is_current = stored_version(self._databases, self._machine) in (0, entry.version)
         return entry if is_current else self._entry
 
@@ -177,6 +188,8 @@ class MigrationSteps:
         The last two arguments come from the leader's run of the migration. `values` has the
         converted values that were not sent ahead, or is None if that run has failed.
         `store_changes` stores what `migrate` has changed.
+
+        `renames` has the pairs of stores to swap, for tables that move to another field.
         """
         if values is None:
             return self._entry
@@ -188,6 +201,8 @@ class MigrationSteps:
             self._databases.enter(store_name + SPARE).data.update(items)
         for first, other in renames:
             swap(self._databases, first, other)
+        # The order matters. These changes name the stores as they are after the swaps. They also
+        # delete the spare value of each item that `migrate` has written, which would hide it.
         store_changes()
         # Dropped tables become empty at once, and `discard` frees their items later.
         for store_name in entry.spare:
@@ -248,7 +263,10 @@ class MigrationSteps:
         return self._entry
 
     def replace(self, data: bytes, commands: dict[str, Any]) -> CatalogEntry:
-        """Put the loaded contents and the new version in charge."""
+        """Switch after a large `migrate`: exchange each loaded spare store with its store.
+
+        The spare stores then have the old data, so they stay listed for `discard`.
+        """
         if not self._entry.is_frozen:  # another leader has called the migration off
             return self._entry
         for store_name in self._entry.spare:
