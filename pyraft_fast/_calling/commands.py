@@ -34,9 +34,9 @@ class CommandCall:
             values = tuple(int(value) if isinstance(value, bool) else value for value in values)
         self.words = words_of(values)
 
-        # A record is a list or dict that is stored as one element, as in `call("rpush", "q", {"a":
-        # 1})`. It has to pass through the Raft log, which would refuse other types in it, or turn
-        # its tuples into lists. `is_plain` checks that it has neither.
+        # A record is a list or dict that is stored as one element of a collection, as by RPUSH. It
+        # passes through the Raft log, which refuses unknown types, and would turn tuples into
+        # lists. `is_plain` checks that the words hold only the types that the message below names.
         if self._is_data_command and not is_plain(self.words):
             raise CommandError(
                 "outside a handler, a record can hold only lists, dicts, str, bytes, bool, None, "

@@ -112,6 +112,9 @@ def failure_of(
 
     # `read_failure` finds the name and the text in "handler 'x' failed: KeyError: 'a'".
     raised = read_failure(message) if kind is CommandError else None
+
+    # `blend` takes our class, its message, the candidates for the program's class, the exception's
+    # `args`, and optionally the text that `str` should give.
     is_other_class = bool(originals) and not issubclass(kind, originals[0])
     if raised is not None:
         # The program has raised an ordinary exception. Without details, we know only its name.

@@ -12,6 +12,16 @@ The *relay loop* is the event loop that `_server.relay` runs in a background thr
 
 Any thread may read any connection. So a call is answered even if its event loop has ended or is
 blocked: by a thread that waits for it, or else by a periodic sweep in the relay loop.
+
+`ProgramSender` passes each attempt to `NodeConnections.send`. A *message* is a list that begins
+with its type and the attempt's number, and a *frame* is several messages in one write. The node
+answers in any order, with [type, number, data].
+
+While an attempt is in flight, `call.transport` is its connection. Through that, the future calls
+`wait_for` when a thread waits for it, and `interest_changed` when it is paused, resumed or
+abandoned. We end the attempt with `call.finish`, or with `call.failed`, which may retry. Both clear
+`transport`. `is_lost` tells `failed` that the command may have run. `has_no_node` tells it that
+another worker may be about to take the node over, so that even a plain call is worth a retry.
 """
 
 from __future__ import annotations
@@ -59,9 +69,9 @@ SWEEP_SECONDS: Final = 0.2
 class NodeConnection:
     """One connection, whose socket does not block. Safe for any thread, and for signal handlers.
 
-    If it has a `loop`, that reads it. Otherwise it serves one call at a time, and returns to `pool`
-    after each. Nobody waits for its locks, because a signal handler may have interrupted the
-    holder.
+    If it has a `loop`, that loop reads it. Otherwise it serves one call at a time, and returns to
+    `pool` after each. Its locks are only tried, never waited for: a signal handler that makes a
+    call would deadlock if it had interrupted the lock's holder.
     """
 
     def __init__(
@@ -77,9 +87,10 @@ class NodeConnection:
         self.was_read = True  # since the last sweep
         self.calls: dict[int, PendingCall] = {}  # those in flight, by the number of their attempt
         self._socket = connection
-        # Other threads may use the descriptor even after `close`, so it stays open until this
-        # object is collected. `__del__` would not do: in a reference cycle, the socket's own
-        # finalizer could run first, and warn.
+
+        # Other threads may still be polling the descriptor after `close`, and must not find another
+        # file under its number. So it stays open until this object is collected. `__del__` would
+        # not do: in a reference cycle, the socket's own finalizer could run first, and warn.
         finalize(self, connection.close).atexit = False
         self._pool = pool
         self._reader = FrameReader()
@@ -200,7 +211,7 @@ class NodeConnection:
                 continue
             if self._pool is not None:
                 self._pool.append(self)
-            if kind == PLAIN:
+            if kind == PLAIN:  # a machine's answer, which was decoded with its frame
                 call.finish(data)
             else:
                 _answer(call, kind, data)
@@ -264,7 +275,12 @@ class NodeConnection:
 
 
 def _answer(call: PendingCall, kind: int, data: Any) -> None:
-    """Decode an ERROR, LEAVING, OBJECTS or RESP message, and pass it to its call."""
+    """Decode a message of any type but PLAIN, and pass it to its call.
+
+    ERROR has an error's text, from which `failure_of` rebuilds the exception. LEAVING is an error
+    from a process that is giving up the node. OBJECTS has an answer with its Python types, and RESP
+    one that could only be encoded as a Redis reply.
+    """
     if kind in (ERROR, LEAVING):
         module = call.operation.kind.module
         error = failure_of(ReplyError(data), OURS, module, is_own_program=True)
@@ -281,7 +297,8 @@ class NodeConnections:
     """All connections of a worker. Create it in the relay loop; then any thread may use it."""
 
     def __init__(self, connect: Callable[[], socket.socket]) -> None:
-        self.why_not_ready: str | None = "it is starting"  # None while the node takes calls
+        # The relay keeps this up to date, and `ProgramSender` sends nothing unless it is None.
+        self.why_not_ready: str | None = "it is starting"
 
         # True once a call has failed because the node was not ready. During a web server's reload,
         # a new worker then asks the old one to give up the node without further delay.

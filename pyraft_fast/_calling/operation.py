@@ -246,6 +246,7 @@ class Operation:
         return pause if now + pause < self.deadline else self.timed_out()
 
     def _is_transient(self, error: BaseException) -> bool:
+        # OURS has the library's own error codes. A program's subclass with another code is final.
         """Whether another attempt may fare better. The program's own errors are final."""
         if not isinstance(error, RaftException):
             return isinstance(error, OSError)

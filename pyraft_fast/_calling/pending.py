@@ -12,6 +12,10 @@ are in flight, and the others queue. A queued call's timeout restarts whenever a
 answered: a long backlog only delays it, but an outage fails it. Reads have a queue of their own.
 Blocking commands bypass the queues, since they could hold their places forever.
 
+`finish` releases a call's session and its place among those in flight, and answers the caller.
+`set` only answers the caller. The first answer stands, so a `finish` after a timeout just cleans
+up.
+
 Only one thread at a time works on a call's attempts. Its timeout may strike in any thread.
 """
 
@@ -143,7 +147,11 @@ class PendingCall(Future):
             transport.interest_changed(self)
 
     def _wait(self, timeout: float | None, left: float | None = None) -> None:
-        """Block for the answer. The connection may use this thread to read its socket meanwhile."""
+        """Block for the answer, on behalf of `Future.get`.
+
+        The connection may first use this thread to read its socket. The base class then waits only
+        for the time that is `left`, and needs `timeout` for its error message.
+        """
         transport = self.transport
         Future._wait(
             self, timeout, None if transport is None else transport.wait_for(self, timeout)
@@ -183,8 +191,9 @@ class SendQueue:
                 return None
             call = next(iter(self.waiting))
 
-            # Keep the time that the call has gained in the queue. `PendingCall.deadline` adds that
-            # only while the call is in `waiting`, so this must come before we remove it.
+            # The call's timeout counts from the queue's last answer. `PendingCall.deadline` allows
+            # for that only while the call is in `waiting`. So we store the later deadline before we
+            # remove the call, or another thread could time it out in between.
             call.operation.extend_deadline_from(self.answered_at)
             del self.waiting[call]
             return call
@@ -216,7 +225,7 @@ class Sender:
         if operation.kind.waits:
             return True
 
-        # A plain call has no timeout of its own, but its wait in the queue is limited.
+        # A plain call has no timeout, so we watch it only if it has to wait in the queue.
         queue = call.queue = self._writes if operation.kind.is_write else self._reads
         has_place = queue.enter(call)
         if not (has_place and operation.is_plain):

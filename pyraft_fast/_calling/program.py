@@ -6,6 +6,18 @@ The node can move between two attempts, as when its worker dies and this one tak
 attempt asks `engine.elsewhere()` again.
 
 `ProgramSender` does that work. `RetryingCalls` is the object that `node.retrying(5)` returns.
+
+    ask       a machine's command, from `node[Orders]` or `node.retrying(5)[Orders]`
+    retry     any other command, from `node.retrying(5).call(...)`
+    request   the second half of `retry`; the engine also uses it if the node is in another process
+
+A `ProgramCall` goes through `_start` to `_attempt`. The base class, `Sender`, limits the calls in
+flight: if `admit` returns False, the call is queued, and comes back later through `send`.
+
+Each attempt must end in `call.finish`, with the final answer, or in `call.failed`, which finishes
+the call or retries it through `send_later`. Its flag `has_no_node` says that no process is ready to
+run the node, in which case even a plain call is retried for a few seconds. `call.may_send` returns
+False if the call has timed out or was cancelled, and has then finished it.
 """
 
 from __future__ import annotations
@@ -232,8 +244,8 @@ class ProgramSender(Sender):
                 return engine.submit(words)
             return engine.submit_read(words, level, method.waits)
 
-        # A handler that is running a read or a write must not submit a write. The engine refuses
-        # that by looking at the calling thread, so a retry from the timer thread would get through.
+        # A handler must not submit a write. The engine recognizes a handler by its thread, so a
+        # retry from the timer thread would get through. We submit directly, to have it refused.
         if method.is_write and engine.in_handler():
             return engine.submit(words)
 
@@ -291,7 +303,8 @@ class ProgramSender(Sender):
         if spec is None:
             return CommandKind(is_read=True)
 
-        # A program that sends RAFT.ONCE or RAFT.END manages its own sessions, so add no envelope.
+        # A program that sends RAFT.ONCE, or RAFT.END to close sessions, manages its own sessions. A
+        # kind that is neither a write nor a read gets no second envelope from us.
         if not target and spec.name in (ONCE, END):
             return CommandKind(waits=self._kind_in_table(inner_command(words), 0).waits)
 
@@ -300,6 +313,8 @@ class ProgramSender(Sender):
         # others here must not be sent again once they may have run.
         if spec.local or (spec.logged and target):
             return CommandKind(waits=spec.is_blocking, may_repeat=False)
+
+        # The fields are `is_write`, `is_read` and `waits`.
         return CommandKind(spec.logged, not spec.logged, spec.is_blocking)
 
     def _new_call(
@@ -344,9 +359,9 @@ class ProgramSender(Sender):
         if remote is not None and remote.connections.why_not_ready is not None:
             call.failed(remote.connections.no_node(), has_no_node=True)
         elif operation.kind.is_write and now > self.cluster_clock.sampled_at + SAMPLE_SECONDS:
-            # The envelope's deadline needs a recent sample of the cluster's clock. If this thread
-            # has an event loop, the sample would arrive on that loop's connection, which it cannot
-            # read while it blocks. So the timer thread asks instead.
+            # The envelope's deadline is in the cluster's time, so we must first ask for that. A
+            # remote answer arrives on the connection of the asking thread's event loop, if it has
+            # one. With `blocks`, that loop is about to stand still, so the timer thread asks.
             if blocks and remote is not None:
                 self.send_later(call, 0.0)
             else:
@@ -398,7 +413,9 @@ class ProgramSender(Sender):
         kind = call.operation.kind
         value = attempt.value
         if kind.is_write:
-            # RAFT.ONCE returns the answer as it has stored it: encoded, and an error maybe as text.
+            # RAFT.ONCE returns the answer in the encoded form in which it is stored for retries. An
+            # error may be mere text (ReplyError). `failure_of` finds its class among the library's
+            # errors, OURS, or the program's, so the caller can catch it as usual.
             value = decode_answer(value)
             if type(value) is ReplyError:
                 value = failure_of(value, OURS, kind.module, is_own_program=True)

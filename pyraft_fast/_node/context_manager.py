@@ -6,6 +6,11 @@ with an exception, as Ctrl-C does, and the program exits with status 0. If it do
 Ctrl-C, we stop waiting for the node to start once its handler has run (`after_own_handlers`). Such
 a handler often only sets a flag, which the program cannot look at while we keep it waiting.
 
+`on_signals(f)` makes signals call `f`, except those for which the program has its own handler.
+`after_own_handlers(f)` covers the other case, and calls `f` after the program's handler. Both are
+context managers. `_this_run` is the base class's state from one start to its shutdown, and its
+`sharing` is None unless the node is shared.
+
 Slow steps run in a thread, so nothing here blocks the event loop.
 """
 
@@ -115,9 +120,9 @@ class NodeContextManager(Lifecycle):
         with after_own_handlers(lambda: soon(loop, is_over.set)):
             await is_over.wait()
 
-        # If the start is not done, a signal has ended the wait. A web server has handled that
-        # signal itself and is about to shut down, so an error would only make that look like a
-        # failure.
+        # If the start is not done, a signal has ended the wait, and we raise StartError. A lifespan
+        # returns normally instead: its web server has handled the signal and is about to shut down,
+        # and an error would make that look like a failure.
         if starting.done():
             await starting
         elif not self._with_block.is_lifespan:
@@ -127,9 +132,9 @@ class NodeContextManager(Lifecycle):
         """Do the blocking part of `__aenter__`, in a thread of its own."""
         self.start()
         if self._with_block.is_lifespan:
-            # While `is_in_use` is set, a failure of the node ends the web server by a signal. Until
-            # the node is ready, an exception reports it instead. `lifespan` then sets the flag
-            # again.
+            # `start` has set `is_in_use`, with which a failure of the node ends the web server by a
+            # signal. Until the node is ready, we want the exception from `wait_ready` to report it
+            # instead. So we clear the flag, and `lifespan` sets it again.
             self._this_run.is_in_use = False
 
         # uvicorn gives up a reload if a new worker takes 5 s to start. So such a worker does not

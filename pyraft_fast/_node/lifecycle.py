@@ -4,11 +4,21 @@
     shutdown ─► _shut_down ─► _stop_serving    the same, in reverse order
 
 A *run* lasts from `start` until the shutdown is complete. An ordinary node serves for the whole
-run. A shared node serves only while this process owns it, so `SharedNode` gets callbacks with which
-to start and stop serving in the middle of a run.
+run. A shared node serves only while this process owns it, which means holding the lock of its data
+folder. A `SharedNode` manages that. In the middle of a run, it calls `_serve` when this process
+takes the node over, and `_hand_over` when it gives the node up. We call its methods in this order:
 
-The workers in `worker_map` are not a web server's processes. In pyraft, a `Worker` is a table of
-command handlers, with a port at some offset from the node's. The engine serves the one at offset 0.
+    enter           becomes the owner and returns True, or connects to the owner
+    stop_takeover   keeps this process from becoming the owner, and waits for a takeover under way
+    withdraw        disconnects from the owner, or tells the others that the node stops here
+    close           releases the lock, after which another process may take over
+
+A dedicated process finds the node by importing the program's modules again. While it does so,
+`importing.postpone_start` is set, and `start` only hands `_start_run` to that function.
+
+"Worker" has two meanings here. In `worker_map`, it is pyraft's `Worker`: a table of command
+handlers, with a port at some offset from the node's. The engine serves the one at offset 0, and we
+start the others. Where a node is shared, a worker is a process of the web server.
 
 `engine.uses_folder` is False only under the `replay` tool, which runs the program with an engine of
 its own. The node must then neither touch its data folder nor be shared. `engine.remote` is set if
@@ -92,14 +102,17 @@ class _Run:
     shutdown_thread: threading.Thread | None = None  # runs `_shut_down`
     ends_for_all: bool = False  # no other worker may take the node over
 
-    # True once the start has succeeded. Until then, a failure reaches the program as an exception.
-    # From then on, we have to end the web server ourselves.
+    # Whether the web server relies on the node, so that `_end_web_server` must end it if the node
+    # fails. It is False during the start, when a failure reaches the program as an exception.
     is_in_use: bool = False
     ends_on_sigterm: bool = False  # a web server in this process shuts down cleanly on SIGTERM
 
 
 class Lifecycle(DataView):
-    """The methods of a node that start and stop it."""
+    """The methods of a node that start and stop it.
+
+    The base class provides `store`, the node's data. `RaftNode` sets the attributes declared below.
+    """
 
     is_shared = False
     """Whether the processes of one web server share this node. Set it before `start`."""
@@ -119,8 +132,9 @@ class Lifecycle(DataView):
         super().__init__()
         self.logger = get_logger("pyraft_fast")
 
-        # After `_exit.fail`, the process exits with that status. `_exit.see` cancels this, because
-        # the program has learned of the failure and can choose its own status.
+        # `_exit.fail` records a status with which the process will exit. `_exit.see` keeps the
+        # record, but leaves the exit status to the program, which has now learned of the failure.
+        # `_exit.begin` clears the record for a new run.
         self._exit = Exit()
         self.shutdown_event = threading.Event()
         self._shutdown_lock = threading.RLock()  # a signal handler may interrupt its holder
@@ -248,10 +262,11 @@ class Lifecycle(DataView):
         run.modules = [*dict.fromkeys(modules)]
 
     def _is_left_to_server(self) -> bool:
-        """Whether this is a shared node that this program will not start, so retries are useless.
+        """Whether this is a shared node that this program will not start.
 
-        That happens in a management command that imports a web application. We assume it only in
-        the main thread, since another thread may call just before the main one starts the node.
+        A management command may import a web application, whose node only the web server starts.
+        `RaftNode` then does not retry its calls, since no retry could succeed. We assume this only
+        in the main thread, since another thread may call just before the main one starts the node.
         """
         if self._this_run.is_requested or self.engine.has_run or not self.is_shared:
             return False
@@ -386,6 +401,8 @@ class Lifecycle(DataView):
         warn_at = began + first
         while not self.shutdown_flag:
             try:
+                # This succeeds once the node has every acknowledged write, and fails without a
+                # leader.
                 self.engine.catch_up().get()
                 return
             except RaftException as error:
@@ -427,17 +444,20 @@ class Lifecycle(DataView):
         # shared node for all workers. A call from any other thread concerns only this process.
         self._this_run.ends_for_all = self.engine.in_loop()
 
-        # If a machine's write has called us, the engine tells the other nodes about that write.
+        # If a machine's write has called us, the engine reports it to the other nodes as if it had
+        # crashed this one. Otherwise a timer that runs it would stop each next leader too.
         self.engine.shutdown_asked()
         self._this_run.shutdown_thread = start_thread(
             self._shut_down, f"pyraft-shutdown-{self.nid}", None
         )
 
     def _shut_down(self) -> None:
+        """Carry out a shutdown, in the thread that `shutdown` has started for it."""
         run = self._this_run
         sharing = run.sharing
 
-        # A relay client only uses a node that runs elsewhere, and that node is not stopping.
+        # `is_relay_client` means that another process owns the node. We only disconnect from it, so
+        # a "stopping" in the log would mislead.
         log = self.log_debug if sharing is not None and sharing.is_relay_client else self.log_info
         log("stopping")
 
@@ -466,14 +486,16 @@ class Lifecycle(DataView):
         if sharing is None or not run.is_in_use:
             return
 
+        # The node has ended for good either here, or in its owner, which has then told us.
         ends_for_all = run.ends_for_all or sharing.has_ended_for_all
 
-        # A server's master process would replace a worker that exits. So `end_master` sends SIGTERM
-        # to the master, and returns False if it cannot.
+        # `is_worker` means that this process is neither the server's master nor a dedicated one. If
+        # it merely exited, the master would replace it. So `end_master` sends SIGTERM to the
+        # master, and returns False if it cannot.
         if ends_for_all and sharing.is_worker and end_master():
             self.log_info("the web server ends with its node")
         elif run.ends_on_sigterm and (ends_for_all or self._exit.status):
-            # After a failure in this worker alone, another one may still take the node over.
+            # End only this process. If the failure was its own, another may take the node over.
             self.log_info(f"process {os.getpid()} of the web server ends with its node")
             os.kill(os.getpid(), signal.SIGTERM)
 

@@ -1,6 +1,8 @@
-"""Prints a reminder if a program makes a node from its flags, and ends without starting it.
+"""Prints a reminder if a program parses a node's command-line flags, but never starts a node.
 
 A script that lacks its final `node.run()` would otherwise exit at once, with no hint of the cause.
+`expect_start` is called only when the flags come from the process's own command line, which shows
+that it was run in order to be a node. Other programs may make a node and rightly never start it.
 """
 
 from __future__ import annotations

@@ -100,11 +100,13 @@ def take_census(
             if node is not None:
                 census[address] = node
 
-            # A new client takes any majority. For others, a majority for a foreign cluster is not
-            # enough, since a later answer may show that their own still serves. A majority for
-            # their own must include a given address. That is because a client follows a restored
-            # cluster if all given addresses that have answered lead there, so a slow one could
-            # still change the decision.
+            # We can stop once more than half of the addresses agree on a cluster, `leading`:
+            #
+            # - A new client takes that cluster.
+            # - Any other waits on if it is a foreign one, since its own may yet turn out to serve.
+            # - If it is the client's own, a given address must have confirmed it. A client follows
+            #   a restored cluster if all given addresses that answer lead there, however many
+            #   learned ones do not.
             leading = majority(census, addresses)
             given_clusters = {census[given].cluster for given in state.given if given in census}
             confirms_own_cluster = leading in own_ids and leading in given_clusters

@@ -11,7 +11,16 @@ future, `ClientCall`, that callbacks drive. It only needs a task to connect or t
              ^                               '------> call.failed --> a pause --.
              '------------------------------------------------------------------'
 
-The base classes, in `_calling.pending`, keep the timeouts and limit the commands in flight.
+The base classes, in `_calling.pending`, keep the timeouts and limit the commands in flight. Each
+attempt must end in one of these methods of its call, or the call's session is never released:
+
+- `finish` gives the caller an answer or a final error.
+- `failed` either finishes the call, or schedules another `send`. With `is_lost`, the request was
+  sent and got no reply, so it may have run.
+- `may_send`, which is asked just before sending, finishes a call that has timed out or was
+  cancelled, and then returns False.
+
+In this module, a variable named `call` is the future of any command, not only of a machine's.
 """
 
 from __future__ import annotations
@@ -165,6 +174,9 @@ class BlockingAttempt:
 
     The task then closes its connection, which ends the wait on the node. Otherwise an abandoned
     BLPOP would still take the next item, and nobody would receive it.
+
+    It is stored in `call.transport`. The future calls `interest_changed` when its caller stops or
+    resumes waiting, and `wait_for` before a thread blocks on it.
     """
 
     def __init__(self, task: asyncio.Task[None]) -> None:
@@ -177,7 +189,7 @@ class BlockingAttempt:
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
 
     def wait_for(self, call: PendingCall, timeout: float | None) -> float | None:
-        """Return the whole timeout: a waiting thread cannot help, since only the loop reads."""
+        """Return `timeout` unused: the waiting thread cannot read the socket for the loop."""
         return timeout
 
 
@@ -259,10 +271,15 @@ class ClusterSender(Sender):
             return
 
         try:
+            # `enter` raises Uncertain if an earlier attempt may have run in another cluster.
             call.operation.enter(connection.cluster)
             frame = call.operation.frame(time.monotonic(), connection.is_packed)
             connection.send(frame, Attempt(call, connection.is_packed))
-            if call.operation.is_slow:  # a read that has met silence before gets all the time left
+
+            # An earlier attempt of this read has timed out. The read itself may take longer than
+            # `silence`, so the connection must not give up on the node before the command's
+            # timeout.
+            if call.operation.is_slow:
                 connection.allow_silence(call.operation.left(time.monotonic()))
         except Uncertain as error:  # the client has changed clusters, so a retry is not safe
             call.finish(error)
@@ -278,7 +295,11 @@ class ClusterSender(Sender):
             self._send_on(connection, call)
 
     async def _attempt_blocking(self, call: ClientCall, key: PoolKey) -> None:
-        """Make one attempt of a blocking command, with health checks while the node is silent."""
+        """Make one attempt of a blocking command, with health checks while the node is silent.
+
+        Its connection gets a silence limit of 0, which means none. `within` raises TimeoutError
+        with the given text if time runs out, and `connection.ask` returns a future for each reply.
+        """
         operation = call.operation
         silence = self._client.silence
         member = operation.member

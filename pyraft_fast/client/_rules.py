@@ -13,6 +13,19 @@ adds the choice of a member. For each attempt, a client calls:
     `read`     to turn the reply into an answer or an error
     `failed`   after an error, to get the pause before the next attempt, or the final error
 
+For each new connection, a client sends `handshake`, and passes the replies first to `recognize` and
+then to `finish_handshake`. It may use the connection only if neither raises.
+
+Three objects from other modules hold parts of the state:
+
+- `binding.cluster` is the `KnownCluster` to which the client belongs. Its `ids` are empty until
+  `binding.begin` chooses a cluster. If the client follows a restore, the object is replaced.
+- `map` knows the members of each group, and the owner of each slot. For a group in `stale_groups`,
+  `group_of` returns None until a handshake has fetched the map again.
+- `clock` converts our time to the cluster's, because the cluster checks a write's deadline by its
+  own clock. A session caches the converted deadline in `until_ms`. Setting that to 0 makes the next
+  attempt convert it again.
+
 In a sharded cluster, each group has its own members and clock, and so its own `ClusterState`. These
 are shallow copies of the client's main one, and share its sessions, map and binding. A redirected
 write keeps its session and number, because the cluster moves those along with the slot.
@@ -168,14 +181,18 @@ class ClusterState:
 
         self._refresh_at = inf  # when `claim_refresh` next asks for a handshake
         self._given_in_turn = cycle(self.given)
-        self._has_left_given = False  # it has failed over to a learned address since the refresh
+
+        # Set when we fail over from a given address to a learned one. The given one may now lead to
+        # a restored cluster, so the next refresh is due at once.
+        self._has_left_given = False
 
         self.map = GroupMap(group)
         self.number: int | None = None  # the group's number, in the copies that `group` makes
         self._reset_sessions_and_groups()
 
     def _reset_sessions_and_groups(self) -> None:
-        # With `keeps_types`, a stored answer keeps its Python types, and True does not become "OK".
+        # The cluster stores each write's answer for its retries. With `keeps_types`, that answer
+        # keeps its Python types. Without, it is a Redis reply, in which True becomes "OK".
         self.sessions = Sessions(keeps_types=False)
         self.typed_sessions = Sessions(keeps_types=True)  # for calls to machines
         self._groups: dict[int | None, ClusterState] = {}
@@ -203,6 +220,8 @@ class ClusterState:
             group = copy(self)
             group.number = number
             group.clock = ClusterClock()
+
+            # Elsewhere, `GROUPS in self._handshake` tells these copies from the main state.
             group._handshake = [GROUPS if words == SLOTS else words for words in self._handshake]
             group.current = self.current if number is None else known.get(number, self.given)[0]
             group = self._groups.setdefault(number, group)  # another thread may have been faster
@@ -257,7 +276,8 @@ class ClusterState:
         """Whether a new client can take this node's cluster without asking its other addresses.
 
         It can if more than half of the given addresses are members of that cluster. Exactly half is
-        enough unless the node is the only member, as it would be after losing its files.
+        enough unless the node is the only member. Such a node may have lost its files and founded
+        an empty cluster, while the other half leads to the real one.
         """
         # The ids of a node's cluster and group differ only with sharding. `_members_in` cannot read
         # the reply then, so only this node is known to be a member.
@@ -420,8 +440,9 @@ class ClusterState:
         if not self.map.is_sharded:
             return [(self, encode_command(words)) for words in end_session_commands(sessions)]
 
-        # A session may have written to any group that we have used. Each group must remember it
-        # until no delayed write can run any more, and needs that time by its own clock.
+        # A session may have written to any group that we have used. If a group forgot it too early,
+        # a delayed copy of a write could run again. `latest` is the furthest deadline of its writes
+        # by our clock, and the command carries `latest_ms`, that time by the group's.
         found = []
         for number, group in list(self._groups.items()):
             if number in self.map.members and group.clock.is_known:
@@ -438,7 +459,16 @@ PoolKey: TypeAlias = tuple[ClusterState, bool]
 
 
 class ClusterOperation(Operation):
-    """One command of a client. Each attempt sets `member` to the one that it goes to."""
+    """One command of a client. Each attempt sets `member` to the one that it goes to.
+
+    The base class has the session of a write (`_session`, None before the first attempt is
+    encoded). `_may_have_happened` says whether an attempt may have had an effect, and `_refusal`
+    builds an error that says that none had.
+
+    Its `failed` calls three methods that we override. `_is_transient` says whether an error is
+    worth a retry. If so, the error is stored in `_last_error`, and `_pause` prepares the next
+    attempt. If the pause would end after the timeout, `timed_out` builds the final error.
+    """
 
     __slots__ = (
         "_cluster",
@@ -466,7 +496,8 @@ class ClusterOperation(Operation):
         self.is_slow = False  # if set, wait for the whole timeout, and not just for `silence`
         self._cluster = self._group = cluster
 
-        # A MOVED that came before we knew of any groups. `route` checks whether it was a real one.
+        # A MOVED that came before we knew of any groups. It makes `map.moved` assume sharding, but
+        # a Lua script can return the same error. The next handshake shows which it was.
         self._unconfirmed_moved: ReplyError | None = None
         self._redirection: Moved | None = None  # the latest error that was a redirection
         self._sent_to: object = None  # the `KnownCluster` of the earlier attempts
@@ -508,7 +539,7 @@ class ClusterOperation(Operation):
     def frame(self, now: float, is_packed: bool = False) -> bytes:
         """Encode an attempt. A write gets its session, number and deadline. Raises CommandError.
 
-        A call is `written` as text if its node has refused packed calls.
+        A call to a machine is encoded as text, by `written`, if its node has refused packed calls.
         """
         words = self.words
         method = self.kind.method
@@ -524,8 +555,9 @@ class ClusterOperation(Operation):
         if is_packed:
             method = self.kind.method
 
-            # `packs_answers` holds for most return types that contain records, and `has_parts` for
-            # a list or dict. Such an answer stays packed, to save building dicts first.
+            # `packs_answers` holds for most return types that contain dataclasses or similar
+            # classes. `has_parts` says that the msgpack is a list or a dict. The proxy can build
+            # the objects straight from those bytes, which is faster than building dicts first.
             if method is not None and method.answer.traits.packs_answers and has_parts(reply):
                 return PackedAnswer(reply)  # it will be decoded straight into the declared type
             try:
@@ -569,11 +601,12 @@ class ClusterOperation(Operation):
     ) -> float | BaseException:
         """Return the seconds to wait before the next attempt, or the error for the caller.
 
-        `is_lost` means that the attempt was sent, and got no answer.
+        `is_lost` means that the attempt was sent, and got no answer. Clients never set
+        `has_no_node`, which is for a node that moves between the processes of a web server.
         """
-        # A read leaves a silent member only once. If the next one answers its handshake and then
-        # falls silent too, the read itself is slow. A read of 7 s would otherwise be given up after
-        # 5 s, and run again and again.
+        # Silence may mean a dead node or a slow read. After the first timeout we try the next
+        # member, and give it all the remaining time. With a `silence` of 5 s, a read that takes 7 s
+        # would otherwise be given up and started again on every member.
         if is_lost and isinstance(error, TimeoutError):
             self.is_slow = self.kind.is_read and not self.kind.waits
         return Operation.failed(self, error, now, is_lost, has_no_node)

@@ -6,6 +6,11 @@ needs no lock, because `list.pop` and `list.append` are atomic.
 
 A connection goes back to the pool only once its reply has been read. If an attempt ends in any
 other way, we close the connection, or the next command could get the late reply to this one.
+
+`_run` drives one command. It repeats `_attempt`, which does the I/O, and leaves the decisions to a
+`ClusterOperation`: `route` chooses the group, `frame` encodes the request, and `read` decodes the
+reply. After an error, `pause_after` moves on to the next member and returns the time to sleep, or
+raises if the error is final. `BaseClient.__init__` creates `_cluster`, and then calls `_set_up`.
 """
 
 from __future__ import annotations
@@ -66,10 +71,12 @@ class Client(BaseClient):
 
     - `members`: some members, as "host:port,host:port" or a list; the others are discovered. URLs
       such as rediss://host:port?ssl_ca_certs=FILE work too.
-    - `timeout`: seconds per command. A write can take effect only in the first three quarters.
+    - `timeout`: seconds per command. A write can take effect only in the first three quarters,
+      which leaves time to find out whether it did.
     - `silence`: seconds without a reply before the client tries another member.
     - `reads`: a read level as for `--reads`. The default is the node's.
-    - `errors`: the classes to raise for the program's errors, where a code or name is ambiguous.
+    - `errors`: a list of the program's exception classes, such as `[SoldOut]`. A node reports an
+      error by its code or its class name. If several classes match, the listed one is raised.
     - `tls`: a file of CA certificates or an SSL context, for nodes that use TLS.
     - `group`: in a cluster of several groups, the one that gets commands without keys.
     """
@@ -111,7 +118,8 @@ class Client(BaseClient):
             answer.set(self._run(words, kind, None))
             return answer
 
-        # The first argument checks that a machine exists. A client leaves that to the node.
+        # A node's proxy gets a function that raises for an unknown machine. A client cannot know
+        # which machines exist, so it passes one that accepts every class.
         return BlockingCalls(lambda kind: None, call_sender(machine, send))[machine]
 
     def snapshot(self, machine: type[M], *others: type[Machine]) -> AbstractContextManager[M]:
@@ -132,8 +140,11 @@ class Client(BaseClient):
 
     def stay(self) -> None:
         """Stop failing over: send all further commands, and retries, to the current member."""
-        # With groups, stay in the one that gets commands without keys, which have no slot.
+        # With `stays_home`, keys are ignored in routing: every command goes to the group for
+        # commands without keys, even if its key belongs to another group.
         self._cluster.map.stays_home = True
+
+        # Find that group by asking for a command with no name and no slot.
         self._only = self._cluster.group("", None).current
 
     def close(self) -> None:
@@ -208,7 +219,8 @@ class Client(BaseClient):
             operation.enter(connection.cluster)
             now = time.monotonic()
 
-            # A read that has already met silence once `is_slow`, and may use all the time left.
+            # `is_slow` marks a read whose earlier attempt has timed out. The read itself may take
+            # longer than `silence`, so this attempt may use all the time that is left.
             left_seconds = operation.left(now)
             connection.set_timeout(
                 left_seconds if operation.is_slow else min(self.silence, left_seconds)

@@ -8,9 +8,14 @@ node takes text and JSON, as from any Redis client, and parses them by the param
 That can change a value: for `int | str`, 5 arrives as "5". So we first parse doubtful arguments as
 the node would, and refuse the call rather than let it store something else.
 
-A `Method` describes a command: `least` is its number of required arguments, and `more` its `*args`.
-A `Parameter` can `read` a word as a node does. Its `form` is the codec for its type, and
-`form.traits.kinds` are the scalar types that occur in that, as msgspec names them.
+    call_sender   once for each machine, when a client builds its proxy
+    packed        for each attempt on a connection that carries packed calls
+    written       for each attempt on any other connection; the remaining functions help it
+
+A `Method` describes a machine's command, and has a `Parameter` for each argument. `parameter.read`
+decodes a word as a node does, and raises CommandError if it does not fit. `parameter.form` is the
+codec for the annotated type. The proxy has already used it to turn objects such as dataclasses and
+times into dicts, lists and scalars, so we see only those.
 """
 
 from __future__ import annotations
@@ -69,15 +74,19 @@ def packed(words: Sequence[Any]) -> list[Any]:
 
 
 def check_arguments(method: Method, words: Sequence[Any]) -> None:
-    """Raise the CommandError that a node would raise for the same call from its own program.
+    """Raise CommandError if an argument does not fit the type of its parameter.
 
-    The node cannot do this for us: on the wire, the number 5 and the string "5" look the same.
+    A node checks a packed call itself. But as text, the number 5 and the string "5" look the same,
+    so it would accept 5 for a `str`. We check beforehand, while the words still have their types.
     """
     for at, word in enumerate(words[1:]):
         parameter = _parameter_at(method, at)
 
-        # `is_typed` checks the word as a Python value, without parsing text. We skip a time in a
-        # named zone such as Europe/Paris: `read` refuses that, but Python callers may pass one.
+        # `is_typed` checks the word as a Python value, without parsing text.
+        #
+        # A time in a named zone is a string that ends like "[Europe/Paris 0]". It is a valid
+        # argument, but a current node converts it in a separate step (`ArgumentIntake`), and `read`
+        # alone refuses it. So we leave any word that may contain one to the node.
         if parameter is not None and not parameter.form.names_zone(word):
             parameter.read(word, is_typed=True)
 
@@ -91,7 +100,7 @@ def written(method: Method, words: Sequence[Any]) -> list[Any]:
 
 
 def _parameter_at(method: Method, at: int) -> Parameter | None:
-    """Return the parameter for an argument. Surplus ones belong to `*args`, if there is that."""
+    """Return the parameter for an argument. Surplus ones get that of `*args` (`more`), or None."""
     return method.parameters[at] if at < len(method.parameters) else method.more
 
 
@@ -99,6 +108,8 @@ def _without_trailing_nones(method: Method, arguments: Sequence[Any]) -> Sequenc
     """Drop each None at the end that is its parameter's default anyway, since text has no None."""
     if len(arguments) > len(method.parameters):  # the last ones belong to `*args`
         return arguments
+
+    # The first `method.least` arguments are required, so they always stay.
     defaults = [parameter.default for parameter in method.signature.parameters.values()]
     count = len(arguments)
     while count > method.least and arguments[count - 1] is None and defaults[count - 1] is None:
@@ -132,6 +143,8 @@ def _as_text(method: Method, parameter: Parameter | None, word: Any) -> Any:
 
 def _becomes_text(parameter: Parameter, word: Any) -> bool:
     """Whether a value that is no string would be read as one, as 5 is for `int | str`."""
+    # `kinds` has msgspec's classes for the types within the annotation: for `int | str`, IntType
+    # and StrType. Without `str` or `Any`, the node cannot keep a word as a string.
     if isinstance(word, str) or not parameter.form.traits.kinds & {StrType, AnyType}:
         return False
     text = word.decode("latin-1") if isinstance(word, bytes) else to_json(_with_text_keys(word))
@@ -164,10 +177,13 @@ def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
 
 
 def _encode_bool(word: bool, parameter: Parameter | None) -> int | str:
-    """Encode True as 1, or as "true" for a type such as `int | bool`, where 1 stays a number.
+    """Encode a boolean as 1 or 0, unless the node could mistake that for a number.
 
-    `hides_bools` marks such a type. If it also allows strings, "true" would stay text, so we send
-    1.
+        bool          1         the node converts it back, since the type allows nothing else
+        int | bool    "true"    1 would stay a number; `hides_bools` marks such mixed types
+
+    If the type allows strings or `Any`, and "true" would stay a string, `_as_text` has refused the
+    call already. Any other type that involves them gets 1 or 0.
     """
     traits = None if parameter is None else parameter.form.traits
     is_mixed = traits and traits.hides_bools and not traits.kinds & {StrType, AnyType}

@@ -13,6 +13,11 @@ More terms
 ----------
 - A *replica* is the server side of one node. Its `shard` holds the data and applies the log. The
   node's *engine* hands the program's calls to it.
+- The *timeline* is the one event loop that all nodes share. Its clock is simulated.
+- The `Group` stands in for Raft: it has the log and knows the leader. It is unrelated to sharding.
+- The `History` records each run of a handler, and collects the runs that differ from the first.
+- A `Checkpoint` is a state from which a node starts: a snapshot, or by default the empty state.
+- A *migration* converts a machine's stored data for a new version of its class.
 - A *store* is a map of keys to values: a Redis database, or a part of a machine's state.
 - A machine's *shape* describes its class: its fields, and a `Method` for each command.
 - The *change feed* delivers the changes of machines to the readers of `node.changes`.

@@ -6,6 +6,19 @@ the log into the data of all. Unless it has to wait, its reply is ready when the
 `Cluster` owns the parts: a `Timeline` (the loop and clock), a `Group` (the log and the leader), a
 replica for each node, and the `History` that compares them. Most methods take the lock, change one
 of these, and then run the loop until the nodes have reacted.
+
+There are three ways to run the loop:
+
+    _settle   runs the callbacks and ordinary timers that are due now
+    settle    also runs each overdue poll once
+    _step     moves the clock to the next ordinary timer or expiry, and then calls `_settle`
+
+A command goes to the leader's engine, which calls back into `run` and gets a `Reply`. When the test
+waits for that future, it calls `wait_for` (from `get`) or `run_until_blocked` (from `await`). Both
+take steps, and look at `Reply.blocked_until()`. That is None unless the command is blocked, and
+then the time at which it gives up, which may be infinity.
+
+`__tracebackhide__` tells pytest to leave a function out of the tracebacks that it prints.
 """
 
 from __future__ import annotations
@@ -81,8 +94,13 @@ class Cluster:
     def __init__(
         self, *machines: type[Machine], nodes: int = 3, handlers: Handlers | None = None
     ) -> None:
-        stop_script()  # in the twin process, importing the user's script ends here
-        ReadBack.checks_all = True  # check that every stored value reads back equal, not a sample
+        # The twin imports the user's script only for its definitions. There, this call raises, so
+        # that a script without a main guard does not run its test again. Elsewhere it does nothing.
+        stop_script()
+
+        # A real node checks only a sample of the values that it stores, by decoding them again and
+        # comparing. In tests we check them all.
+        ReadBack.checks_all = True
         if nodes < 1:
             raise ConfigError(f"a cluster needs at least one node, not {nodes}")
 
@@ -126,8 +144,8 @@ class Cluster:
         """
         versions = self.leader.node.machines.versions
         for words in versions.local_entries():
-            # SYSTEM_TARGET marks an entry that a node writes itself. Each must be applied before
-            # the generator can compute the next.
+            # `write_ahead` proposes an entry, and SYSTEM_TARGET marks it as the node's own, not a
+            # client's. Each must be applied before the generator can compute the next.
             self.leader.shard.proposer.write_ahead(words, SYSTEM_TARGET)
             self._settle()
 
@@ -328,7 +346,10 @@ class Cluster:
             self._migrate()
 
     def _restart(self, snapshots: Sequence[Checkpoint]) -> None:
-        """Restart each node from its snapshot, or from the start of the log if it has none."""
+        """Replace all replicas. Node 1 starts from `snapshots[0]`, node 2 from the next, and so on.
+
+        The remaining nodes replay the whole log, on top of the checkpoint at which it begins.
+        """
         self._group.starts += 1
         for old in self._replicas:
             old.abort()
@@ -339,6 +360,8 @@ class Cluster:
 
             # Calls that are still being retried find the new replica through `successor`.
             old.successor = self._replicas[place] = self._start(old.number, saved)
+
+        # The node objects that the test holds take over the attributes of the new nodes.
         for node, number in self._exposed_nodes.items():
             become(node, self._replica(number).node)
 
@@ -346,6 +369,7 @@ class Cluster:
         self.settle()
 
     def _write_snapshot(self) -> Checkpoint:
+        """Have the leader write a snapshot. `saving.index` is the last entry that it covers."""
         path = self.leader.node.checkpoint()
         return Checkpoint(path, self.leader.saving.index, len(self._history.results))
 
@@ -366,7 +390,7 @@ class Cluster:
         return self._test_thread == threading.get_ident()
 
     def snapshot_path(self, index: int) -> str:
-        """Where to write the snapshot of an entry."""
+        """Return the path for a snapshot that covers the log up to `index`."""
         if self._folder is None:
             self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-test-")
         return os.path.join(self._folder.name, str(index))
@@ -410,7 +434,7 @@ class Cluster:
                         f"{future.cmd[0]} would wait forever: write first, or call it with "
                         "`cluster.later`, write, and then get the answer"
                     )
-                self._step(at + ENTRY_SECONDS)  # the limit is exclusive
+                self._step(at + ENTRY_SECONDS)  # `_step` needs a limit that lies beyond `at`
             return True
 
     def run_until_blocked(self, future: Reply) -> float:

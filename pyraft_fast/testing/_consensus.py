@@ -105,14 +105,16 @@ class Group:
 
     def elect(self, number: int = 0) -> None:
         """Begin a term under this node, or else under the next reachable one."""
+        # Try the nodes after the leader first. Numbers start at 1, so leader 2 gives [3, 1, 2].
         order = [*self.numbers[self.leader :], *self.numbers[: self.leader]]
         self.leader = number or next((at for at in order if at not in self.cut), self.leader)
         self.term += 1
         self.report_roles()
 
-        # Items of a `Leases` table expire unless they are renewed, which nobody can do during an
-        # election. So their time stands still until a term's second entry. We add both entries now,
-        # or the hours that a test lets pass next might not count for them.
+        # The items of a machine's `Leases` table expire unless they are renewed, which nobody can
+        # do during an election. So the time before a term's second entry does not count towards
+        # their expiry. We add two empty entries now. Otherwise a test could let an hour pass next,
+        # and find that a lease of a minute has not expired.
         self.append(_entry.KIND_NOOP)
         self.append(_entry.KIND_NOOP)
 
@@ -149,7 +151,14 @@ class Group:
 class InMemoryConsensus:
     """One node's link to the group. It implements the protocol `_server.consensus.Consensus`.
 
-    `events` has the node's callbacks, and `saved` is the snapshot from which it starts.
+    `saved` is the checkpoint from which the node starts. `events` has the node's callbacks, which
+    `post` queues on the timeline. The exchange goes like this:
+
+    1. We post `ready`. The node loads the checkpoint, and calls `applied`.
+    2. The node sends writes with `propose`, or with `pass_on` if they involve the write pipeline.
+    3. We put *records* into the ring, and post `records`. A record is an encoded log entry, or the
+       answer to a `read`.
+    4. The node calls `take` until `sleep` returns True.
     """
 
     shortcut = None  # other threads cannot bypass the loop to propose
@@ -172,13 +181,20 @@ class InMemoryConsensus:
         self.post(events.ready, ready)
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        """Commit a batch. The result is False, since no more commands can be added to it."""
+        """Commit a batch of `count` commands. `start` and `batch` are the numbers of its session.
+
+        A result of True would invite the node to `add` commands to the batch. Ours is always False,
+        because the batch is committed or dropped at once.
+        """
         # The 0 is the batch's time, which `Group.append` sets.
         self.pass_on(ExecutedBatch(self._number, start, batch, count, 0, payload))
         return False
 
     def pass_on(self, *batches: BatchToExecute | ExecutedBatch) -> None:
-        """Commit batches, or send them to the leader's write pipeline if it has yet to run them."""
+        """Commit batches, or send them to the leader's write pipeline if it has yet to run them.
+
+        A cut node's executed batch is dropped. Its sender tries again after the event `resend`.
+        """
         group = self._group
         for batch in batches:
             if isinstance(batch, BatchToExecute):
@@ -196,6 +212,8 @@ class InMemoryConsensus:
         """
         index = self._group.entries.last
         now_ms = self._group.timeline.epoch_ms()
+
+        # The fields are: kind, index, term, time, the session's three numbers, count and payload.
         self._publish([_entry.seal(_entry.KIND_READ, index, 0, now_ms, 0, 0, context, 0, b"")])
 
     def applied(self, index: int) -> None:
@@ -237,7 +255,10 @@ class InMemoryConsensus:
                 self.post(member.events.peer_message, str(self._number), note)
 
     def request(self, request_id: int, request: ConsensusRequest) -> None:
-        """Report the status or transfer the leadership. Changes of membership are refused."""
+        """Report the status or transfer the leadership. Changes of membership are refused.
+
+        The event `done` carries the result, and then an error's code and text, or "" for both.
+        """
         try:
             if request.name not in ("status", "transfer"):
                 raise MembershipError(

@@ -37,7 +37,7 @@ class RecordedEntries:
         return self.base.last + len(self.records)
 
     def after(self, index: int) -> list[bytes]:
-        """The entries after this index."""
+        """Return the entries after `index`, which must be at least `base.last`."""
         return self.records[index - self.base.last :]
 
     def add(

@@ -99,7 +99,12 @@ class History:
 
 
 class Recorder:
-    """Reports the effects of one replica's commands to a history."""
+    """Reports the effects of one replica's commands to a history.
+
+    The replica passes each logged command to `watch`, and runs the result in place of its handler.
+    `where` names the replica in reports. `number` is the position in the history at which it
+    starts, which is above 0 if it has loaded a snapshot that includes commands.
+    """
 
     def __init__(
         self, store: Store, history: History, where: str, number: int, loop: object
@@ -112,9 +117,10 @@ class Recorder:
 
     def watch(self, command: BoundCommand) -> Function:
         """Return the function that the replica runs for a command, which also records the run."""
-        # `perform` runs a command without recording it. An envelope (RAFT.ONCE) only carries a
-        # retried write, which is recorded when it runs. With the other entries here, nodes compare
-        # their data and agree on versions.
+        # `perform` runs a command without recording it. RAFT.ONCE, the *envelope*, is a wrapper
+        # around a retried write, and that write is recorded on its own. FULL_CHECK and
+        # AGREEMENT_ENTRIES are not the program's commands: nodes write them to compare their data,
+        # and to agree on the versions of their code.
         if command.spec.is_envelope or command.name in (FULL_CHECK, *AGREEMENT_ENTRIES):
             return command.perform
 

@@ -6,8 +6,17 @@ A real node has three layers, and a test cluster subclasses each of them:
     Engine        SimulatedEngine    hands those calls to the event loop, normally in its own thread
     NodeService   InProcessReplica   runs in that loop; its `shard` has the data and applies the log
 
-The subclasses replace only the parts that would wait or reach outside the process. So a test meets
-the same checks, batching and errors as a program in production.
+The subclasses replace the parts that would wait or reach outside the process, so a test meets the
+batching and the errors of production. A few checks and background tasks are also switched off; each
+is explained where that happens.
+
+The life of a replica
+---------------------
+1. The constructor sets up all that is needed to apply entries. A replay (`_replay`) goes no
+   further, and feeds the entries to `shard.applier` itself.
+2. The cluster calls `begin`, which connects the node to the shared log.
+3. When the timeline next runs, the shard loads its checkpoint, and then calls `open`.
+4. For a restart, the cluster calls `abort`, builds a new replica, and stores it in `successor`.
 """
 
 from __future__ import annotations
@@ -53,13 +62,15 @@ class ReplicaOwner(SimulatedTime, Protocol):
         """Start a call, and run all that follows from it at the current time."""
 
     def snapshot_path(self, index: int) -> str:
-        """Where to write the snapshot of an entry."""
+        """Return the path for a snapshot that covers the log up to `index`."""
 
 
 class SimulatedEngine(Engine):
     """Runs the cluster's loop in the thread of each call."""
 
-    running = False  # there is no serving thread, so the node opens no ports for extra handlers
+    # Normally this says whether the serving thread runs. If it were True, a `Worker` that the
+    # program adds to the node would be started at once, and would listen on a real port.
+    running = False
 
     def __init__(self, replica: InProcessReplica, program: ProgramCode) -> None:
         super().__init__(replica.node, replica.settings)
@@ -105,7 +116,11 @@ class SimulatedEngine(Engine):
         return self.drive(start)
 
     def read_here(self, name: str, function: Callable[[], object]) -> PendingRead:
-        """Run `function` as a read command that may block, for `node.until` and `node.changes`."""
+        """Run `function` as a read command that may block, for `node.until` and `node.changes`.
+
+        They need a `PendingRead`, a future whose `leave` cancels the blocked read. So we call
+        `owner.run`, which always returns one, while `drive` may return an ordinary future.
+        """
         shard, waits = self._replica.shard, self._replica.waits
 
         # `node.changes` retries this read until there is a majority. The test cannot bring one back
@@ -113,14 +128,20 @@ class SimulatedEngine(Engine):
         if name == "changes" and not shard.role.serving and self.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
 
-        # Make up a command for the function, which takes from 1 word to any number. `waits` keeps
-        # the blocked commands, and runs each again when the data change. The 0 is the main target.
+        # Only commands can block, so wrap the function in one. It accepts from 1 to UNLIMITED
+        # words, and ignores them.
         command = BoundCommand(
             name, lambda node, words: function(), 1, UNLIMITED, shard.dispatch_table.failures
         )
         command.read = True
+
+        # `waits.begin` runs the command on target 0, the main table. If the command blocks, `waits`
+        # runs it again whenever the data change.
         reply = self.owner.run(lambda: waits.begin(command, [name], 0))
-        reply.parked(reply.abandon)  # a caller that leaves cancels the read
+
+        # `parked` registers the function that `leave` calls when the caller no longer wants the
+        # answer. `abandon` makes `waits` drop the command.
+        reply.parked(reply.abandon)
         return reply
 
     def begin_backup(self, *_: object) -> Future:
@@ -167,6 +188,7 @@ class InlineSnapshotWriter(SnapshotWriter):
         self._owner = owner
 
     def _in_thread(self, job: Callable[[], None]) -> None:
+        """Queue a job, such as copying the file, on the timeline, whose executor has no threads."""
         self._loop.run_in_executor(None, job)
 
     def start(self, meta: Meta, items: Callable[[], Any]) -> None:
@@ -182,7 +204,10 @@ class InlineSnapshotWriter(SnapshotWriter):
 
 
 class InProcessReplica(NodeService):
-    """Node `number`, which starts from `saved`. `where` names it in the history's messages."""
+    """The server side of node `number`, which starts from the checkpoint `saved`.
+
+    `owner` is the cluster. `where` names the node in reports of differences, as in "on node 2".
+    """
 
     successor: InProcessReplica  # the replica that has replaced this one in a restart
 
@@ -212,7 +237,8 @@ class InProcessReplica(NodeService):
             digests="off",
         )
 
-        # These replace the operating system. All clocks show the simulated time.
+        # These replace the operating system. All clocks show the simulated time, and reading them
+        # does not advance it. `next_time_ms` is the time that the next log entry would get.
         system = ServingSystem(
             monotonic=loop.time,
             steady_ms=group.next_time_ms,
@@ -231,7 +257,9 @@ class InProcessReplica(NodeService):
         spawn: Any = partial(InMemoryConsensus, group, number, saved)
         super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
 
-        # Report every command's effect, and every exception, to the history.
+        # Report to the history: the effects of the logged commands that the applier runs, and the
+        # exceptions of machines' writes and of reads. The recorder numbers the commands, and
+        # continues after those that the checkpoint already includes.
         shard, recorder = (
             self.shard,
             Recorder(node.store, history, where, saved.command_count, loop),
@@ -244,22 +272,29 @@ class InProcessReplica(NodeService):
         # A real node refuses to replay a log through changed code. But a test may well patch a
         # variable that a handler reads.
         shard.versions.is_lenient = True
-        node.machines.versions.is_driven = False  # the cluster runs the migrations itself
+
+        # `is_driven` lets a leader run migrations in the background. `Cluster.upgrade` runs them
+        # itself, so that they are complete when it returns.
+        node.machines.versions.is_driven = False
         node.engine = SimulatedEngine(self, program)
         program.install(node)
 
     def begin(self) -> None:
-        """Join the group, and make the change feed and retried calls wait in simulated time."""
+        """Connect to the log, and make the change feed and retried calls wait in simulated time."""
         self.shard.begin()
 
-        # With no way to schedule background work, the store builds its indexes at once.
+        # `shard.begin` has just set `wake`, which schedules background work, so we must clear it
+        # afterwards. Without it, a read builds a missing index at once, however large that is.
         self.node.store.background_jobs.wake = None
         self.node.machines.feed.make_future = partial(NextChange, self.owner)
-        self.node.machines.feed.keep()  # buffer changes even before there is a reader
+
+        # A real node buffers changes from its start if the program has called `node.changes` before
+        # starting it. This node is running before a test can do that, so it always buffers them.
+        self.node.machines.feed.keep()
         self.node._sender = SimulatedSender(self.node, self.loop)
 
     def open(self) -> None:
-        """Mark the node as started. A real one would open its ports here."""
+        """Mark the node as started and begin its periodic work, but open no ports."""
         self.state.started.set(True)
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 

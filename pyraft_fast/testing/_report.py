@@ -65,6 +65,9 @@ def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
     before = one.before
     after = one.after
     where = one.where
+
+    # Runs are matched by their position in the history. If one replica has run a command that
+    # another has not, the same position can hold different commands.
     if before.name != after.name:
         yield f"was {after.name} {where}"
     for key in {**before.held, **after.held}:
