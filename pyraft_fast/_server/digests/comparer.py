@@ -8,7 +8,14 @@ Reports can be late, early, repeated or lost. A bounded number of digests for en
 not applied yet wait here, and those too old to compare are ignored. A difference is remembered
 until a repair, until the other node leaves, or until our sums agree from the same starting index.
 
-The first half of this module defines the three notes about digests, and their encoding.
+A *sum* adds up a node's digests since some index (`running_digest`), so equal sums vouch for all
+the digested entries in between. A single digest can only prove a difference. `RunningDigest.index`
+is our last applied entry. Its `at(index)` returns our sums as they were at that entry, and
+`digest_of(index)` the digest of a sampled entry. Both return None if they do not know.
+
+The first half of this module defines the three notes about digests, and their encoding. In the
+second, the monitor feeds the comparer through `members`, `receive` and `applied`, and then asks for
+its conclusions.
 """
 
 from __future__ import annotations
@@ -157,6 +164,8 @@ class PeerDigests:
 
     def same_sums(self, mine: Sum, theirs: Sum, every: bool) -> tuple[bool, bool]:
         """Return whether two sums at one index agree, and whether they cover the same entries.
+
+        `every` says that these are the sums over all entries, rather than the sampled ones.
 
         A node that loads a snapshot without sums starts counting there. If ours began at entry 0
         and theirs at entry 500, the totals differ by the digests of the first 500 entries. We note

@@ -7,6 +7,24 @@ tells `_server.repair`, which may call back:
 - `hold`, to *hold* the clients: none is served until a majority has confirmed this node's data;
 - `forget`, to compare afresh after a repair;
 - `halt`, to stop this node with a message that names the entry and the command.
+
+The shard calls `turn` after it has applied entries, `receive` for each note, `members` for each new
+membership, and `tick` every second. New information leads to `_changed`, which acts on it.
+
+Two things can be held, independently of each other. *Clients* are held after a difference: while
+our `is_undecided` is set, the shard admits no commands on the data. *Replies* are held routinely,
+but only in mode `all`: the `holder` keeps each until a majority agrees up to its entry.
+
+We ask the comparer these questions:
+
+    differing()        which nodes differ from us? Each one's `differs` is the first known index.
+    agreed()           up to which index is a majority known to have our data?
+    is_undecided()     does a voter differ, with no majority known to be on our side? Unlike our
+                       flag of that name, this does not imply that clients are held yet.
+    is_asked_for_all   is any node, including this one, in mode `all`?
+
+`peers` only remembers, for `_server.repair`, how far each node has reported and whether it is
+*stuck*, which means that it waits for the others to decide whose data count.
 """
 
 from __future__ import annotations
@@ -127,7 +145,8 @@ class DivergenceMonitor:
 
             # If any node is in mode `all`, its replies wait for our report, so we send it at once.
             # Otherwise one report covers all entries of REPORT_SECONDS. `fresh` holds the digests
-            # of the sampled entries that we have not reported yet.
+            # of the sampled entries that we have not reported yet, and `has_new_outcomes` says that
+            # outcomes have changed our sum since the last report.
             if comparer.is_asked_for_all or (running_digest.fresh and self._is_due()):
                 self._send_report()
             elif (
@@ -137,6 +156,7 @@ class DivergenceMonitor:
                 wait = self._reported_at + REPORT_SECONDS - self._loop.time()
                 self._loop.call_later(max(wait, 0.0), self._send_late)
 
+            # In mode `all`, our own progress may complete a majority, as it does for a sole voter.
             if waited or self.holder is not None:
                 self._changed()
 
@@ -159,6 +179,7 @@ class DivergenceMonitor:
         if not self._state.is_halted:
             self._send_report()
             self._release_if_confirmed()  # a sole voter gets no report that would do it
+        # `names` stays empty until the search has found the commands that differ.
         if not self.search.names:
             for nid, peer in self.comparer.differing().items():
                 self.search.begin(nid, peer)
@@ -174,7 +195,9 @@ class DivergenceMonitor:
         """Handle a note from another node."""
         try:
             note = decode(data)
-            if note is None:  # it has another version, as the note of a stuck node does
+            # A stuck node's note has another format version than the notes about digests, so
+            # `decode` returns None for it. `peers` ignores all other such notes.
+            if note is None:
                 self.peers.receive(nid, data)
                 return
         except ProtocolError as error:
@@ -252,6 +275,8 @@ class DivergenceMonitor:
 
     def halt(self, text: str, describe: Callable[[], str]) -> None:
         """Stop serving at once, write the divergence marker, and exit after HALT_SECONDS.
+
+        The marker is a file that keeps the node from starting again with these data.
 
         `text` must fit after "this node's". `describe` says where the difference began. It is
         called just before the exit, when the culprit search has had time to finish.

@@ -27,6 +27,14 @@ logged and never stop the node. `_storage.outcomes` has the file format.
     on_trial      which run with an edit that may be harmless, as long as their outcomes match?
     may_accept    has an operator allowed the results to change?
     has_others    does the cluster have other members?
+
+The shard calls `open` when consensus has started. The applier then calls `skip_to` after loading a
+snapshot, and `check` after an entry. Each turn calls `write` before it sends replies, so a reply
+does not leave before its record is in the file. `tick` runs every second.
+
+`ProgramFiles` keeps checksums of the program's modules in the node's folder. `read` loads those of
+the previous run, `loaded` computes and caches ours, `changed` names the modules that differ, and
+`record` replaces the stored checksums with ours.
 """
 
 from __future__ import annotations
@@ -191,11 +199,16 @@ class OutcomeLog:
         has_run_edits = not versions.accepted.keys().isdisjoint(versions.used)
         if not has_run_edits or versions.may_accept or not is_under_dev():
             return False
+        # In each database, `unchecked` maps such containers' keys to the handlers that read them.
         stores = self._host.store.databases.selectable()
         return any(any(store.tracker.stored.unchecked.values()) for store in stores)
 
     def _stall_after(self, index: int, text: str, cure: str = CURE) -> None:
-        """Make the node stall as soon as the applier has finished the current entry."""
+        """Make the node stall as soon as the applier has finished the current entry.
+
+        `cure` is advice for the operator. The two flags say that the entry has changed the data and
+        has run to its end, so the node could go on from there if the operator accepts the results.
+        """
         error = CannotApply(text, index, is_begun=True, is_applied=True, cure=cure)
         self._stall.after_entry = partial(_raise, error)
 
@@ -210,7 +223,8 @@ class OutcomeLog:
         text = f"in entry {index} of the log, {what} has another outcome than when it first ran"
         versions = self._versions
 
-        # Does the exception for pyraft's handlers apply? See the top of this module.
+        # A single node only warns if an unedited handler may be the cause, since that may simply
+        # have read the clock. `is_plain` says that handlers have run and that no machine differs.
         is_plain = self._outcome.has_handlers and not is_machine
         is_edited = any(has_command(versions.on_trial, name) for name in names)
         is_strict = self._settings.on_divergence == "stop" or is_under_dev()

@@ -16,6 +16,24 @@ If a thread would deadlock by waiting for a future, we store its id in that futu
 
 A *read level* says how fresh a read's data must be. It has nothing to do with the agreement's
 level.
+
+The way of a call
+-----------------
+A `Call` holds a command's words, target and future, and `finish` answers it. `submit_here` chooses
+one of three ways:
+
+    from inside a command   `_submit_inside` runs or refuses it at once
+    a delegated write       `service.send_direct` proposes it from this thread, or returns False
+    anything else           `_enqueue`, and then `_dispatch_calls` in the serving thread
+
+`submit_read` first tries `direct.run`, which returns None if the read needs the serving thread
+after all. `direct.thread` is the id of the thread that is in a direct read, or 0.
+`service.handling` says that the serving thread is inside a command, and `store.tracker.handler`
+names the write handler that is running. An *admin command*, such as CONFIG, is neither a read nor a
+write, and runs only on the node that receives it.
+
+Each `start` makes a new `NodeService`, which stays in `_service` after the stop. `_loop` is None
+before the first start, and in a forked child, which must not use the service that it has inherited.
 """
 
 from __future__ import annotations
@@ -135,13 +153,14 @@ class Engine:
     def __init__(self, host: Host, settings: Settings, spawn: SpawnMaker = child.spawner) -> None:
         self._host = host
         self.configure(settings)
+        # `_server.relay` sets the next four, when the workers of a web server share the node.
         self.remote: Callable[[], RemoteEngine | None] | None = None  # set while calls go elsewhere
         self.lock: Callable[[], int] | None = None  # set if the folder is already locked for us
         self.worker_port: WorkerPort | None = None  # set if other workers may call
         self.reloading = ""  # set while the web server reloads: why the readiness probe fails
 
         self._spawn = spawn
-        self._lock = threading.Lock()
+        self._lock = threading.Lock()  # keeps `start` and the cleanup in `stop` apart
         self._is_started = False
         self._ident = 0  # of the serving thread, while it runs
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -481,7 +500,8 @@ class Engine:
     def shutdown_asked(self) -> None:
         """If a machine's write has asked for the shutdown, report it to the others as a crash.
 
-        Otherwise a timer that does so would stop each next leader too.
+        The other nodes then treat that write as a suspect, and try it in a fork first. Otherwise a
+        machine's timer that calls `shutdown` would run on each new leader, and stop them all.
         """
         if self._service is not None and self.in_loop():
             self._service.shard.supervisor.shutdown_asked()
@@ -630,7 +650,8 @@ class Engine:
         is_delegated = (
             service is not None and self._loop is not None and service.shard.proposer.is_delegated
         )
-        # A write does not overtake calls that the serving thread has yet to see.
+        # Only a write for target 0 may take the shortcut, and only if the queue is empty. Otherwise
+        # it would overtake calls that the serving thread has yet to see.
         if service and is_delegated and not (target or self._calls) and service.send_direct(call):
             return future
 
@@ -662,6 +683,7 @@ class Engine:
         A read runs at once. A write is accepted only from an admin command (`reader.alone`). The
         handler of a write runs on every node and in every replay, and would send it each time.
         """
+        # For an unknown name this is None, and the gate supplies the error.
         command: Any = (
             service.shard.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
         )
@@ -775,6 +797,10 @@ class Engine:
         future = Future(("catch up",))
 
         def has_read(service: NodeService, reading: Future) -> None:
+            # The data are current now, or `reading` has an error. But the program's first calls
+            # could still fail: a handler is refused until the nodes have agreed on its version
+            # (`is_settling`), and some reads need the machines' indexes, which are built in the
+            # background. `indexing` describes that work, and is empty when it is done.
             indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
             if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling():
@@ -792,7 +818,10 @@ class Engine:
         return self._in_loop_soon(future, read)
 
     def read(self, name: str, function: Callable[[], object]) -> PendingRead:
-        """Run `function` in the serving thread as a read. It may block by returning a `Wait`."""
+        """Run `function` in the serving thread as a read, and return the future of its result.
+
+        It may block by returning a `Wait`, and then runs again when the keys named there change.
+        """
         remote = self.elsewhere()
         return self.read_here(name, function) if remote is None else remote.read(name, function)
 
@@ -801,8 +830,8 @@ class Engine:
         pending = PendingRead(name)
 
         def begin(service: NodeService) -> None:
-            # Wrap the function as a command of one or more words, so that it can block like any
-            # other.
+            # Wrap the function as a command, so that it can block like any other. 1 and UNLIMITED
+            # bound its number of words, and `failures` counts its exceptions.
             command = BoundCommand(
                 name,
                 lambda node, words: function(),
@@ -836,7 +865,11 @@ class Engine:
         return self._ask("transfer", "")
 
     def hold_handlers(self, holds: bool) -> None:
-        """Make new writes of the program's handlers wait, or let them go on."""
+        """Make new writes of the program's handlers wait, or let them go on.
+
+        `relay.farewell` holds them before `save_for_next_release`. A write after that snapshot
+        would be replayed by the next release of the program, whose handler may differ.
+        """
 
         def hold(service: NodeService) -> None:
             service.front.gate.holds_handlers = holds

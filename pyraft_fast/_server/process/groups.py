@@ -10,6 +10,11 @@ slots can move. `GroupReplica` follows those changes, and deals with the clients
 Group 0 (FIRST) keeps the list of groups and the users. Every other group *joins* the cluster and
 gets them from there. A *move* copies slots to another group. In its phase FROZEN, the source still
 owns them but runs no commands on them.
+
+The router calls `_changed` whenever its `state` changes. That is None in a plain cluster. Otherwise
+it has the group's `number`, its `owned` slots, and in `export` the move that is taking slots away,
+if any. The *served* slots are the owned ones that are not frozen. `settings.group_number` is None
+unless this node's own flags ask for a group.
 """
 
 from __future__ import annotations
@@ -71,6 +76,8 @@ class GroupReplica(Replica):
         self.agent: Agent | None = None
         self._service, self._gate, self._link = service, shard.reader.gate, shard.link
         self._availability, self._state = shard.availability, shard.state
+        # Whether `_changed` has seen this group join, and has seen it be a group at all. They make
+        # sure that we check the early clients once, and announce the change once.
         self._has_joined = self._is_grouped = False
         self._owned = self._served = NONE  # sets of slots, as of the last `_changed`
         self.router.on_change = self._changed

@@ -49,7 +49,10 @@ def _is_private(host: str) -> bool:
 
 
 def _lets_anyone_in(settings: Settings) -> bool:
-    """Whether a port serves clients that have neither a password nor a certificate."""
+    """Whether the settings demand neither `--requirepass` nor a certificate on the main port.
+
+    An ACL rule may still disable the user `default` or give it a password, so check `lets_in` too.
+    """
     # If TLS has a port of its own, the main port still takes clients without a certificate.
     is_certified = settings.tls_port == settings.port and settings.tls_auth_clients == "yes"
     return settings.password is None and not is_certified
@@ -60,7 +63,8 @@ def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) ->
 
     `lets_in` means that the user `default` needs no password. `peer` and `local` are the two ends
     of the connection. A node on 10.0.0.1 does not listen on loopback, so clients on its machine
-    connect from 10.0.0.1 to 10.0.0.1.
+    connect from 10.0.0.1 to 10.0.0.1. A connection whose ends have the same IP address therefore
+    counts as local.
     """
     host = host_of(peer)
     if not (settings.protected and lets_in):

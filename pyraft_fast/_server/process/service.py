@@ -5,6 +5,30 @@ Call `start` once. After `stop`, keep the loop running until `stopped` is done.
 
 The shard may not import the front. So it reports events to `NodeService`, such as a new role or the
 loading of a snapshot, and the methods here work out what they mean for clients.
+
+A start goes through these steps:
+
+    start               starts consensus
+    entries_skipped     the newest snapshot begins to load, if there is one
+    open                the data are loaded: we accept clients, and `Engine.start` returns
+    caught_up_changed   the node has caught up with the log, and so knows the current users
+
+Besides the shard and the front, the service builds these parts:
+
+    direct            runs the program's reads in their callers' threads
+    readiness         decides whether the readiness probe passes. `changed` checks that again, and
+                      `report` tells the other nodes if the result is new.
+    timers            calls the machines' scheduled writes when they are due, normally as leader
+    sentinel_events   publishes changes of leader and members, as Redis Sentinel does
+    _permissions      authenticates clients, and checks their ACL rules
+    _watching         keeps the clients' WATCHes
+    Fanout            delivers published messages to this node's subscribers
+    TrackingTable     tells clients which cached keys have changed (CLIENT TRACKING)
+
+`front.calls` runs commands that come from Python rather than from a socket. Its `submit` takes a
+new one. Its `resume` treats one as admitted before, so the gate does not refuse it for a lack of
+memory. `front.resume` is unrelated: it lets all commands that had to wait try again. `front.halt`
+drops all unsent replies, and aborts the connections.
 """
 
 from __future__ import annotations
@@ -64,7 +88,7 @@ class WorkerPort(NamedTuple):
 
 
 class NodeService:
-    """A running node. Other threads may only read its attributes.
+    """A running node. Its methods are for the serving thread, except for `send_direct`.
 
     If it is going to be started, `loop` must be a `ServingLoop`, which tells our callbacks from the
     program's.
@@ -104,8 +128,9 @@ class NodeService:
         self.saving = shard.saving
         self._sweep_soon = shard.housekeeping.sweep_soon  # schedules the check for timeouts
 
-        # A load balancer may take a client's id to another node, where it must mean nobody. So each
-        # start counts from a random place, far enough below 2^53 for JavaScript and Lua.
+        # A command such as CLIENT KILL may reach another node through a load balancer, and its id
+        # must not match a client there. So each start counts client ids from a random number. They
+        # stay below 2^53, so that JavaScript and Lua can hold them exactly.
         last_id = system.new_rng().randrange(2**50, 2**52)
         front = self.front = Front(
             loop,
@@ -255,8 +280,9 @@ class NodeService:
     def _open_while_loading(self) -> None:
         """Accept clients during a long first load, so that they get LOADING.
 
-        In the kernel's queue, a write would outlast its client's timeout, and then run after all.
-        A connection gets its user when it is accepted, so this needs the copy of the users.
+        Otherwise connections would wait in the kernel's queue. A client would give up on its write,
+        which would still run when we accept it. We must know the users to accept a connection, and
+        they are part of the data. So this works only if `startup_access` has a saved copy of them.
         """
         if self.state.started.done() or self.state.is_ending():
             return
@@ -265,6 +291,7 @@ class NodeService:
             self._open_ports()
 
     def role_changed(self) -> None:
+        """Pass on a change of this node's role, or of the leader that it knows."""
         if (self.shard.role.role == REMOVED) != self._is_removed:
             self._removal_changed()
         self.sentinel_events.role_changed(self.shard.role)
@@ -273,6 +300,7 @@ class NodeService:
         self._check_outage()
 
     def _check_outage(self) -> None:
+        """Have `Outage` time a lack of a leader. It warns first, and later calls `_send_away`."""
         if self.shard.role.serving:
             self.front.mark_connected()
         if not (self._is_removed or self.state.is_stopping):
@@ -297,6 +325,7 @@ class NodeService:
         """
         shard = self.shard
         out = "this node was removed from the cluster"
+        # Apply the committed entries that are still in the ring. The removal may be among them.
         shard.turn.apply_remaining()
         is_applied = shard.applier.incarnation in shard.applier.members.removed
 
@@ -313,7 +342,9 @@ class NodeService:
         self.front.gate.close(error)
         shard.proposer.drop_session(error if is_applied else sent)  # fails the sent writes
         shard.refuse_unsent(error)
-        shard.flush_replies()  # attempts that were in flight get their own errors first
+        # A blocking command such as BLPOP may have had a write in flight. Deliver that write's own
+        # error first, which may be UNCERTAIN, and only then end the remaining waits.
+        shard.flush_replies()
         self.waits.end_all(error)
         close_all(self.host, out)
 
@@ -321,6 +352,7 @@ class NodeService:
         """A snapshot is being loaded, so subscribers will miss the entries that it covers."""
         if not self.state.started.done():
             self.loop.call_later(QUIET_LOAD_SECONDS, self._open_while_loading)
+        # This count lets the code for several groups notice that the data have been replaced.
         self.grouping.count_load()
         close_all(self.host, "this node loads a snapshot and skips the messages before it")
 
@@ -382,6 +414,7 @@ class NodeService:
     def propose(self, words: Words) -> Future:
         """Propose a system command."""
         call = Call(words, SYSTEM_TARGET, Future(words))
+        # If the data cannot be used now, `refusal` makes the gate answer with that error at once.
         command = system_write(words[0], refusal=self.front.gate.unavailable())
         self.front.calls.resume(call, command)
         return call.future

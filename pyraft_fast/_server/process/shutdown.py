@@ -11,6 +11,16 @@ cluster might be without a leader until an election. So it stops in three steps:
 From `leave` on, a refusal also closes its connection, before the client can send another command.
 Idle connections close last. Each step has a time limit, so a fault may cause UNCERTAIN answers but
 cannot prevent the shutdown. Only the last snapshot may take as long as it needs.
+
+`NodeService.stop` calls `begin`. The steps then run as `_finish`, `_leave`, `_left`, `_write_last`,
+`_end`, `over` and `_close`. If consensus exits or the serving thread fails, the service calls
+`over` at once, whatever the step.
+
+A write is *sent* once the proposer has given it to consensus. It may then be committed, so only
+unsent writes can be refused as not executed. `refuse_unsent` does that, and refuses all reads too.
+The proposer's `is_awaited` says that a client waits for some write, and `is_awaited_sent` that it
+waits for a sent one. `link.process` is None while consensus is not running, and `state.is_sound()`
+is False if an error is stopping the node.
 """
 
 from __future__ import annotations
@@ -90,7 +100,7 @@ class ShutdownSequence:
 
         if self._ports is not None:
             self._ports.stop_accepting()
-        self._link.restarts.cancel()
+        self._link.restarts.cancel()  # a pending restart of a crashed consensus process
         service.waits.end_all(refusal())
         self._front.gate.closed = self._front.gate.closed or refusal()
 
@@ -147,7 +157,7 @@ class ShutdownSequence:
             self._shard.refuse_unsent(refused)
             self._shard.flush_replies()
             # A refusal lets a client's next pipelined commands in, so look for writes and reads
-            # again.
+            # again. The `postponed` reads are those that wait until the data are complete.
             is_awaited = (
                 self._proposer.is_awaited
                 or not self._shard.read_queue.idle

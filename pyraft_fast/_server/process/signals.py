@@ -84,7 +84,9 @@ def on_signals(
 def after_own_handlers(notify: Callable[[], object]) -> Iterator[None]:
     """Call `notify` after the program's own handler of SIGINT or SIGTERM, if it has one.
 
-    Such a handler often just sets a flag, which nobody looks at while we keep the program waiting.
+    Such a handler often just sets a flag for the program's main loop. While `with node:` waits for
+    the node to start, that loop does not run, and the signal would have no effect. So the caller
+    passes a `notify` that ends its wait.
     """
     own: dict[int, Any] = {}
 

@@ -27,6 +27,11 @@ own copy of the machines' state.
 Other terms
 -----------
 - An owner *admits* a client, which may then use its node, unless the client has a newer release.
+- An owner *resigns* by stopping the node in its own process, and never taking it over again. Its
+  clients may still take over. Flask's reloader is told to resign in favour of its worker, and a
+  dedicated process resigns when its server is done.
+- A server's *first process* (`server_pid`) is the one that starts the workers, such as gunicorn's
+  master. In a server with one process, it is that process.
 - A *handler* is a function of the program that implements a command. Unlike a machine's write, it
   runs again whenever the log is replayed.
 - A *store* is a named key-value map. A machine has one for each of its *tables* (dict fields), and

@@ -8,6 +8,13 @@
 Many programs call `node.start()` in the middle of a module. We postpone that until step 3, so that
 no command runs against a half-imported module. But if the import goes on to use the node, the node
 starts at once, as it would in a worker.
+
+A process that a worker has launched inherits the lock, and a `Greeter` answers the other workers
+during its import. A successor has no lock yet, and waits for it in step 3. Either one passes the
+node's real `start` an `Assignment`, which makes it the owner without a race for the lock.
+
+If we report NOT_IMPORTABLE, a worker runs the node itself. `node.shutdown_flag` is set once the
+node has been told to stop, and `node.join(seconds)` returns whether it has stopped.
 """
 
 from __future__ import annotations
@@ -131,6 +138,8 @@ class DedicatedProcess:
 
             while not node.join(POLL_SECONDS):
                 succession = self._succession
+                # `hand_over` lets a successor import the program, and then stops our node. If the
+                # reload is given up meanwhile, it leaves the node running, and this loop goes on.
                 if succession and succession.is_due.is_set() and not node.shutdown_flag:
                     succession.hand_over(lambda: node.shutdown_flag, self._stop_node)
         return node.exit_status == 0

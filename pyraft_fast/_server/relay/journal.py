@@ -15,6 +15,10 @@ versions. A *lineage* has all versions of one machine's class, and its catalog `
 Values travel as they are stored, so the owner builds none of the program's objects. A client gets a
 new copy if the state changes as a whole, as through a snapshot or a migration. It also gets one if
 it falls too far behind, so that a slow client cannot fill the owner's memory.
+
+A client's first `sync` request creates its `Subscriber`. That has the serving thread run
+`Journal.copy`, which also makes the journal the feed's `listener`. From then on, the feed calls
+`changed`, `expired` and `replaced`. `databases.enter(name)` returns the store of that name.
 """
 
 from __future__ import annotations

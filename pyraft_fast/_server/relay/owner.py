@@ -9,6 +9,16 @@ worker hands the node over as soon as a client has newer code. A dedicated proce
 
 The `Succession` describes each worker as a `Worker`. Its `change` names what is new in that
 worker's release, and is empty if nothing is. `is_due` is set while a replacement is under way.
+
+A connection goes through `connection_made`, which greets the client, and `on_hello`, which calls
+`admit`. The client then repeats `catch_up` until the node is ready. Clients of a dedicated process
+end with `goodbye`, which leads to `release`. `Channel` calls `on_NAME` for each message NAME, and a
+request's `number` comes back in its answer. `SharedNode` calls `leave` before the node stops, and
+`close` afterwards.
+
+`Succession.meet` compares one new client's release with ours. `follow` looks at all connected
+workers, and begins or calls off the replacement. `check_worker_variables` begins one if all workers
+have come to agree on an environment variable in which this process differs.
 """
 
 from __future__ import annotations
@@ -103,8 +113,8 @@ class Owner:
     def is_outdated(self, started_at: float) -> bool:
         """Whether a client that started at that time must leave the lock to newer code."""
         if self._succession is not None:
-            # If a successor is waiting, all clients must leave the lock to it. Otherwise only those
-            # must that started before the first newer worker.
+            # If a successor is waiting, all clients must leave the lock to it. Otherwise, a client
+            # is outdated if it started before the first worker with a newer release.
             newer = [one.started_at for one in self.clients if one.worker and one.worker.change]
             return self._succession.has_successor or started_at < min(newer, default=0.0)
         return self._newer_code is not None and started_at < self._newer_code.taken_at
@@ -180,7 +190,9 @@ class Owner:
             client.hang_up()
             return
 
-        # This was the last worker, so the server may end, and this process be killed with it.
+        # This was the last worker, so the server may end, and this process be killed with it. We
+        # keep the worker waiting during a *farewell*, in which the node gives up its leadership and
+        # writes a snapshot if it needs one. The arrival of a new worker cancels that.
         self._end_farewell()
         farewell = prepare_for_exit(self.engine, self._exiting_pids, client.hang_up)
         self._farewell = client.loop.create_task(farewell)

@@ -6,6 +6,12 @@ lets them through once that node is ready, and stops them when the owner is gone
 The reads behind `node.until` and `node.changes` run here, as tasks of the relay loop. They use the
 current *link* (see `links`), which leads to the mirror, or to our own node after a takeover. A
 `RemoteNode` outlasts its links, so a waiting read survives a change of owner.
+
+For each new owner, `SharedNode` calls `use`, and passes on that owner's messages through `report`
+and `note_admission`. It calls `use(None)` when the owner is gone, and `close` when this process
+stops. A link's methods return errors rather than raise them. Its `read` runs a function until that
+has a result, and `is_leaving` says that its node is about to stop or has stopped. `sync` asks the
+owner to bring the mirror up to date, and to send it all later changes.
 """
 
 from __future__ import annotations
@@ -118,6 +124,7 @@ class RemoteNode:
             while not condition() and not is_cancelled() and time.monotonic() < until:
                 time.sleep(POLL_SECONDS)
 
+        # A worker that is admitted straight away has met no replacement, and waits no further.
         wait(lambda: self._is_admitted, SUCCESSOR_SECONDS_MAX)
         if self._was_refused:
             wait(lambda: self._link is not None, TAKEOVER_SECONDS_MAX)
@@ -182,7 +189,9 @@ class RemoteNode:
 
                 if link is None or link.is_leaving:
                     until = until or time.monotonic() + TAKEOVER_SECONDS_MAX
-                # A condition that is waiting outlasts an outage, as it does on a node.
+                # The node is unavailable. A read that has begun to wait for its condition is
+                # retried until its own time limit, as on a node. Any other read is retried only
+                # during a change of owner, for up to TAKEOVER_SECONDS_MAX.
                 if not has_waited and (until is None or time.monotonic() > until):
                     return value
                 await asyncio.sleep(TAKEOVER_PAUSE_SECONDS)

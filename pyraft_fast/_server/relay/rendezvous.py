@@ -41,11 +41,13 @@ def listen(folder: str, name: str) -> socket.socket:
     # A socket's path may have only about 100 bytes, so `short_path` provides an alias.
     with contextlib.ExitStack() as undo, short_path(folder, name) as path:
         listener = undo.enter_context(socket.socket(socket.AF_UNIX))
+        # `fchmod` makes the file private from its creation, and `chmod` covers the other systems.
+        # The gap before `chmod` is harmless, since nobody can connect before `listener.listen`.
         with contextlib.suppress(OSError):  # only Linux takes the file's mode from the socket
             os.fchmod(listener.fileno(), 0o600)
         listener.bind(path)
         try:
-            os.chmod(path, 0o600)  # nobody can connect before `listen`
+            os.chmod(path, 0o600)
         except OSError as error:
             # A folder that Docker shares with a Mac refuses this for sockets. We can do without it,
             # because the owner also checks the user of every connection.
@@ -77,7 +79,10 @@ def connect_for_calls(folder: str, nid: str) -> socket.socket:
 
 
 def dismiss(connection: socket.socket) -> None:
-    """Make the owner stop its node for good, and give it a moment to do that."""
+    """Make the owner resign, and give it a moment to do so. The caller can then take the lock.
+
+    A worker does this to Flask's or Django's reloader, which would keep the node on old code.
+    """
     with connection, contextlib.suppress(OSError):
         connection.sendall(frame("resign"))
         while connection.recv(4096):  # until it hangs up, or the socket times out

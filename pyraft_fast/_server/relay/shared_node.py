@@ -15,6 +15,19 @@ takes over, since it has inherited the node in whatever state the fork found it.
 
 `_node.lifecycle` calls `enter` to start. To stop, it calls `stop_takeover`, then `withdraw` before
 it stops the engine, and `close` afterwards.
+
+We steer the engine through three attributes. `engine.lock` gives it our lock on the folder, and
+`engine.worker_port` the calls socket. If `engine.remote` is set, it returns the object to which the
+engine forwards the program's calls. That is our `RemoteNode`, and `remote.use(link)` says where the
+node is now:
+
+    an `OwnerLink`   in another process, at the other end of this control connection
+    a `LocalLink`    in this process, after a takeover
+    None             nowhere, so calls wait for the next owner
+
+A `CodeStamp` lists the versions of the imported modules' files. `_code` is the one from our start,
+and a fresh `stamp_code()` shows those files as they are on disk now. A `Request` holds all that a
+dedicated process needs to import this worker's program, and a `Launch` starts that process.
 """
 
 from __future__ import annotations
@@ -102,11 +115,14 @@ class Assignment(NamedTuple):
     lock_fd: int
     on_listening: Callable[[], None]  # called once clients can find the owner
     is_takeover: bool
-    succession: Succession
+    succession: Succession  # decides when a process with a newer release replaces this one
 
 
 class SharedNode:
     """One run of a shared node, from `enter` to `close`.
+
+    `sender` sends the program's commands to the owner while this process is a client. In the
+    methods, `is_takeover` says that a process of this server has run the node before.
 
     `serve` starts the node itself. `stop_serving` stops it, and calls its argument as soon as the
     node's own tasks and services have ended, since these may still need to call it. `has_started`
@@ -143,18 +159,21 @@ class SharedNode:
         forks.watch(self)
 
     def _reset(self) -> None:
-        self._thread: LoopThread | None = None
+        """Set the state of a process that is neither an owner nor a client."""
+        self._thread: LoopThread | None = None  # runs the relay loop
         self._standby: threading.Thread | None = None
-        self._is_ending = threading.Event()
+        self._is_ending = threading.Event()  # we are stopping, and change roles no more
         self._locks: dict[str, threading.Lock] = {}  # for `_role_lock`; `setdefault` is atomic
         self._lock_fd = -1
-        self._listener: socket.socket | None = None
+        self._listener: socket.socket | None = None  # the control socket, while we hold the lock
         self._owner: Owner | None = None
         self._remote: RemoteNode | None = None
         self._link: OwnerLink | None = None
         self._local: LocalLink | None = None
-        self._is_outdated = Future(("outdated",))  # True starts a handover; False means we stop
-        self._defers_until = 0.0  # we do not try the lock before this time
+        # An owner's standby thread waits for this: True starts a handover, False ends the thread.
+        self._is_outdated = Future(("outdated",))
+        # If our code is outdated, we leave the lock to newer workers until this monotonic time.
+        self._defers_until = 0.0
 
     @property
     def is_relay_client(self) -> bool:
@@ -180,7 +199,8 @@ class SharedNode:
     def enter(self, modules: Sequence[str]) -> bool:
         """Become the owner, who must then start the node, or a client. Returns True for the owner.
 
-        `modules` have made and started it. Raises StartError if another program has the folder.
+        `modules` names the program's modules that have made and started the node, for a dedicated
+        process to import. Raises StartError if another program has the folder.
         """
         if self._is_dedicated and has_greenlets():
             raise ConfigError("a dedicated node needs real threads; remove that setting, or gevent")
@@ -231,7 +251,10 @@ class SharedNode:
             raise
 
     def joins_running_server(self) -> bool:
-        """Whether this is a later worker of a server whose node is past its first start."""
+        """Whether this is a later worker of a server whose node is past its first start.
+
+        The startup of such a worker's web application need not wait until the node is ready.
+        """
         remote = self._remote
         if remote is None:
             return False
@@ -530,6 +553,9 @@ class SharedNode:
 
         def on_status(status: dict[str, Any]) -> None:
             remote.report(status)
+            # A dedicated owner may need to hear that we wait for its successor, as when one of our
+            # calls has found no node (`has_missed_node`), or that our release is older than its
+            # own.
             answer = self._release.answer(status, remote.connections.has_missed_node)
             if answer and self._link is not None:
                 self._link.send(frame(answer))
@@ -555,6 +581,9 @@ class SharedNode:
         connection.setblocking(False)
         link = self._run_in_loop(connect)
 
+        # Block until the connection ends. `ended` is the exit status and reason if the node stays
+        # down, or None. `is_outdated` says that the owner has left in favour of newer code than
+        # ours.
         ended = link.closed.get()
         if link.is_outdated:
             self._defers_until = time.monotonic() + OUTDATED_SECONDS
@@ -581,6 +610,8 @@ class SharedNode:
             node.shutdown()
             return None
 
+        # `left` counts the attempts after this one. If the sockets are open already (`is_owner`), a
+        # further attempt repeats only the node's start.
         is_owner = False
         for left in reversed(range(STARTS_MAX)):
             try:
@@ -619,7 +650,7 @@ class SharedNode:
             link.transport.abort()
 
     def _give_up_goodbye(self, link: OwnerLink) -> None:
-        """Stop waiting for the owner to hang up, unless it has said anew that it is saving."""
+        """Drop the connection, unless the owner has reported a snapshot in progress meanwhile."""
         # `pop` makes each report count once, so an owner that hangs cannot keep us forever.
         if self._remote is not None and self._remote.status.pop("is_saving", False):
             link.loop.call_later(GOODBYE_SECONDS_MAX, self._give_up_goodbye, link)

@@ -10,6 +10,18 @@ becomes the source for the others. It does so:
 - by itself, if a repair declared the data of a node that has since lost them;
 - with an operator's consent (RAFT.ACCEPT or `--accept-changes`), if the log now has other results
   than those that were acknowledged.
+
+Every step begins in `poll`, which calls `_fetch` if there is a source, and otherwise
+`_wait_for_source` and then `_choose`. `_peers.sources(index)` lists the nodes that have lately
+reported digests up to that entry. `_peers.stuck(voters)` has their `Stuck` notes, which expire
+after half a second, so each poll repeats ours. A note has the entry, an address and a *rank*:
+
+    CANNOT_GO_ON    the node lacks the handler, or has stopped in the middle of the entry
+    NEEDS_CONSENT   it could go on with its own data, if an operator allows that
+    MAY_GO_ON       it could, and has `--accept-changes`; or it runs under `pyraft-fast dev`, and
+                    has never run the entry (`may_take_new_code`)
+
+In a `CannotApply`, `name` is the missing handler, if any, and `cure` is advice for the operator.
 """
 
 from __future__ import annotations
@@ -182,6 +194,8 @@ class Reload:
         if is_chosen and may_accept:
             self.accept()
         elif is_chosen and isinstance(error, Overruled):
+            # The declared data are lost, so ours replace them without an operator's consent. A time
+            # of 0 makes the next poll call `_fetch` at once, with this node as its source.
             self._host.log_error(KEPT)
             self.allow_snapshot()
             self._keeps_own_data, self._ask_at = True, 0.0

@@ -10,6 +10,22 @@ Any voter declares if the leader has not done so in time. The first entry takes 
 that applies it checks whether it has the declared data. If not, it keeps a snapshot for inspection,
 and stands still until it has loaded them (`reload`). Snapshots carry the digest sums, so data from
 a wrong source show up as another difference.
+
+The shard calls `begin` once, and `second_passed` every second. The monitor calls `differs`, which
+leads through `_check` to `_declare`. When the entry is applied, `_repairs`, the replicated record
+of repairs, suspends the culprit if that is due, and calls `_on_entry`, which leads to `_applied`.
+
+We rely on these parts of `_server.digests`:
+
+    comparer.differing()      the nodes whose data differ from ours
+    comparer.agreed()         the index up to which a majority is known to have our data
+    comparer.is_undecided()   a voter differs, and no majority is known to be on our side
+    monitor.is_undecided      clients are held; the monitor ends that when a majority confirms us
+    monitor.hold(is_wrong)    holds the clients; with `is_wrong`, it also drops unsent replies
+    monitor.tick()            sends our digests to the others now
+    monitor.forget()          drops the known differences, and compares afresh from this entry
+    monitor.halt(...)         stops this node, and leaves a file that keeps it from starting again
+    monitor.search.names      the commands that differ in the first differing entry, once found
 """
 
 from __future__ import annotations
@@ -67,9 +83,10 @@ class Repair:
         self._monitor, self._comparer = shard.monitor, shard.monitor.comparer
         self._repairs = host.store.databases.repairs
         self.reload = Reload(host, loop, settings, shard)
-        self._will_check = False
+        self._will_check = False  # a call of `_check` is scheduled
         self._undecided_at: float | None = None  # since when no majority is on this node's side
         self._due_at: float | None = None  # since when this node could declare
+        # When a majority last overruled us without a culprit, and when we last warned of a repair.
         self._outvoted_at = self._reminded_at = -float("inf")
 
     def begin(self) -> None:
@@ -206,6 +223,7 @@ class Repair:
         if self._host.store.level < LEVEL_MIN:  # at such a level, the log takes no new writes
             self._due_at = None
             return
+        # The proposal may be lost. A time in the future makes `_check` repeat it that much later.
         self._due_at = self._loop.time() + AGAIN_SECONDS
 
         # If a majority agrees, the culprit gets a second chance. Older agreement levels would
@@ -215,6 +233,9 @@ class Repair:
             culprit = ""
         suspects = self._suspects() if culprit == FULL_CHECK else []
 
+        # `at` and `sums` identify our data, by the last applied index and the sums of the digests
+        # up to it. The deadline keeps a node that was cut off from overruling the others much
+        # later.
         declaration = Declaration(
             number=self._repairs.count + 1,
             deadline_ms=self._clocks.now_ms() + VALID_MS,
@@ -267,6 +288,7 @@ class Repair:
         """The write handlers that had read, and so may have changed, the containers that differ."""
         if self._host.store.level < rules.SUSPECTED_HANDLERS:
             return []
+        # A check's name lists them, as in "full check of key 'a' after pay, refund".
         checks = [name for name in self._monitor.search.names if name.startswith(FULL_CHECK)]
         names = {name for check in checks for name in handlers_in(check)}
         return sorted(filter(self._is_offered, names))
@@ -303,6 +325,8 @@ class Repair:
     def _applied(self, declaration: Declaration) -> None:
         """Act on a declaration. Raises Overruled, which stalls the node, if it has other data."""
         monitor, index = self._monitor, self._monitor.running_digest.index
+        # We have other data if we know that the declaring node differs from us, or if our sums at
+        # its index are not the declared ones.
         is_wrong = declaration.nid in self._comparer.differing()
         is_wrong = is_wrong or monitor.running_digest.differs(declaration.at, declaration.sums)
 

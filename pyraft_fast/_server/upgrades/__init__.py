@@ -34,13 +34,19 @@ How an agreement comes about
    proposes the result. A handler that has no such version is refused.
 4. From that entry on, all nodes run the agreed version.
 
+A member is *active* if it has announced itself in the last ten seconds. One that we have never
+heard is *awaited* (`silent` in the code) for ten seconds after we learn of it, and delays new
+versions meanwhile. All other members are taken to be down, and have no say in step 3.
+
 `versions.py` drives these steps. `rollout.py` does a related job for machines: it finds the node
 whose classes should run a write.
 
 A node that was down, or has been restarted with another program, may lack an agreed version. That
 handler is then *foreign* to it. The node must neither skip such an entry nor silently run other
-code, so it waits in front of it (`apply_stall.py`). To make this rare, a clean shutdown writes a
-snapshot if the log since the last one needs the program's code.
+code, so it *stalls*: it waits in front of the entry. Unless the program adds the handler within a
+moment, the node then fetches a snapshot from one that has applied the entry (`apply_stall.py`). To
+make this rare, a clean shutdown writes a snapshot if the log since the last one needs the program's
+code.
 
 Everything here runs in the serving loop's thread, except for `Versions.changed`.
 """

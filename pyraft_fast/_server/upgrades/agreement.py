@@ -4,26 +4,38 @@ Every node announces the versions of each write command that it can run, preferr
 command is usable if all nodes share a version. The leader proposes the result as an agreement
 (`_commands.state.agreement`).
 
-A node is *active* if it has announced itself lately. A member that we have never heard is *silent*,
-and delays new versions for a few seconds. After that it is left out, like a node that has gone
-down. If it returns with a program that cannot run the new entries, it fetches a snapshot.
+The leader calls `next_agreement`. That decides on each command in `_next_version`, which compares
+the agreed version with the best one that the active nodes share (`common`). `encode` and `decode`
+define the note in which a node announces its offers.
 
 For example, with the versions that three nodes offer for one handler:
 
-    node 1   node 2   node 3    the agreement holds
+    node a   node b   node c    the agreement holds
     2, 1     1        1         version 1
     2, 1     2, 1     2         version 2
-    2        1        1         ("1",): it is refused because of node 1 (a `Lacking`)
+    2        1        1         ("a",), so the command is refused
 
-A handler without a stated version has up to four fingerprints, each more exact than the one before:
+A tuple of node ids such as ("a",) is a `Lacking`. It names the nodes that lack a version, or that
+may lack it because they are still awaited (`silent`).
 
-    code           all levels     the function, and the helpers and literal constants that it uses
-    reach          from level 4   all source that it refers to by name
-    source         from level 9   also source that may affect it, as by filling a dict that it reads
-    named_source   from level 10  also which definition has which source
+Fingerprints
+------------
+A handler without a stated version counts as version 1, and has up to four fingerprints. They are
+separate checksums by separate algorithms, and 0 means unknown. Logs hold them, so an algorithm can
+never be corrected. A later level adds one that notices more edits instead:
 
-Two versions are compared by the newest that both have. From level 8 on, a version also has a
-`layout`. It says which arguments are data keys, so that a sharded cluster can route the command.
+    field          from level   an edit that it notices, and that those above it miss
+    code           any          the body of the handler, or of a helper that it calls
+    reach          4            the expression of a computed constant: `FEE = int(environ["FEE"])`
+    source         9            `RATES["us"] = 7` somewhere else, if the handler reads `RATES`
+    named_source   10           `Trial.fee` and `Standard.fee` swap their bodies
+
+`a.is_same(b)` requires equal version numbers. Unless either version is stated, it also compares one
+fingerprint: the last in this table that both have. So it is not transitive. Two offers that differ
+only in `source` both match a version that was agreed at level 8, but do not match each other.
+
+From level 8 on (GROUPED_HANDLERS), a version also has a `layout`, which `is_same` ignores. It says
+which arguments are data keys, so that a sharded cluster can route the command.
 """
 
 from __future__ import annotations
@@ -41,7 +53,8 @@ from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.link.memory_status import MemoryStatus
 
-# These notes share a channel with those of `digests`.
+# A note begins with its kind and the version of its format. Kinds must be unique among all notes
+# between serving processes; `digests`, for example, has 0 to 2 and 6.
 PROGRAM_NOTE: Final = 3
 NOTE_VERSION: Final = 2
 
@@ -232,10 +245,12 @@ def next_agreement(
     def handlers(commands: Mapping[str, T]) -> dict[str, T]:
         return {key: commands[key] for key in commands if key.rpartition(".")[0] not in machines}
 
+    # Drop the fingerprints that `level` does not have: `source` begins at COUNTED_SOURCES (9), and
+    # `named_source` at NAMED_SOURCES (10).
     offers = {nid: handlers(program.offers) for nid, program in programs.items()}
-    if level < COUNTED_SOURCES:  # level 9
+    if level < COUNTED_SOURCES:
         offers = {nid: without_sources(offered) for nid, offered in offers.items()}
-    elif level < NAMED_SOURCES:  # level 10
+    elif level < NAMED_SOURCES:
         offers = {nid: without_names(offered) for nid, offered in offers.items()}
 
     commands = agree(handlers(current.commands), offers, silent, me)
@@ -274,21 +289,28 @@ def _is_settled(
     best: HandlerVersion,
     offers: Mapping[str, tuple[HandlerVersion, ...]],
 ) -> bool:
-    """Whether the agreed version can stay as it is, rather than be replaced with `best`.
+    """Whether the agreed `handler_version` can stay, rather than be replaced with `best`.
 
-    Even the same version is replaced if `best` has a kind of fingerprint that it lacks, as happens
-    after the level has risen.
+    All active nodes can run both. We replace the agreed version in three cases:
+
+    1. `best` is another version.
+    2. `best` has a kind of fingerprint that the agreed version lacks, as after a rise of the level.
+       Without it, the agreed version would go on matching edits that only this fingerprint notices.
+    3. Both have the same `source`, but no node has the agreed `reach` any more.
     """
     if not best.is_same(handler_version) or (best.reach and not handler_version.reach):
         return False
+    # The remaining tests concern `source`. Levels below 9 have none, and a stated version is not
+    # compared by it.
     if not best.source or handler_version.stated:
         return True
     if best.named_source and not handler_version.named_source:
         return False
 
-    # A new Python can change `reach` while `source` stays the same. After an edit, a replay uses
-    # `reach` to judge whether the edit may be harmless (`Versions.may_be_unchanged`). So we renew
-    # it when no node has the agreed one any more.
+    # Case 3. `source` is the same on all versions of Python, but `reach` may change when Python is
+    # upgraded. The agreed `reach` still has a use: a handler whose `source` has changed may replay
+    # the log on trial if its `reach` has not (`Versions.may_be_unchanged`). An outdated value would
+    # rule that out. `without_source` makes `can` compare by `reach`.
     is_reach_current = any(
         can(offer, handler_version.without_source()) for offer in offers.values()
     )
@@ -334,8 +356,10 @@ def _next_version(
         if isinstance(best, HandlerVersion):
             return current if silent or _is_settled(current, best, offers) else best
         if _is_from_level_8(current):
-            # The nodes differ only by the more exact fingerprints of a higher level. Raising the
-            # level must not refuse a command that has worked so far.
+            # All nodes match the agreed `reach`, but differ in a newer fingerprint. The rise from
+            # level 8 does not refuse such a command: it keeps its version until all nodes have the
+            # same source. A version from level 9 gets no such exception. If nodes differ in its
+            # `named_source`, level 10 refuses the command until they have the same code.
             return current
 
     if isinstance(best, HandlerVersion) and silent:

@@ -19,6 +19,11 @@ step 2 if a repair replaces this node's data (`repair`).
 
 The `CannotApply` says how far the entry got: `is_begun` means that it has changed the data already,
 and `is_applied` that it has run to its end.
+
+The shard catches that error and calls `begin`. From then on, `_check` polls for a way out.
+`find_data` leads to `repair.reload`, which sets `is_fetching`, and the shard calls `end` when it
+loads the snapshot. In `Versions`, `foreign` has the agreed commands that this program cannot run,
+and `mine.offers` has the write commands that it has in any version.
 """
 
 from __future__ import annotations
@@ -167,6 +172,7 @@ class ApplyStall:
         # The delays give the program time to add the handler. That cannot help a begun entry.
         waited_seconds = self._loop.time() - self._since
         if self._is_trial_due(error, waited_seconds):
+            # This takes the handler out of `foreign`, so the next poll resumes the log.
             self._versions.begin_trial()
         elif self._versions.has_others:
             if waited_seconds > OTHERS_SECONDS or error.is_begun:

@@ -16,7 +16,7 @@ from pyraft_fast._commands.state.agreement import Lacking
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.upgrades.agreement import Program
 
-SILENT_SECONDS: Final = 10.0  # before a silent node is left out of agreements
+SILENT_SECONDS: Final = 10.0  # without an announcement, before a member is left out of agreements
 JOINING_SECONDS: Final = 0.5  # in which a new member is expected to announce itself
 REPORT_SECONDS: Final = 3.0  # for which a reported clock or memory use is valid
 UNREPORTED: Final = Program(0, {})  # real levels start at 1, so `below(1)` finds these members
@@ -65,7 +65,7 @@ class PeerPrograms:
         return programs, tuple(sorted(nid for nid in awaited if nid not in self._received))
 
     def recent(self) -> dict[str, tuple[Program, float]]:
-        """The announcements that are still valid, with their times."""
+        """Return the announcements of the last REPORT_SECONDS, with their times of arrival."""
         since = self._time() - REPORT_SECONDS
         return {nid: report for nid, report in self._received.items() if report[1] > since}
 

@@ -20,9 +20,30 @@ that of the first run (`digests.outcomes`).
 Levels below `LEVEL_MIN` are only replayed. Writes wait until the cluster has risen to it, and
 `why_too_old` says what holds that up.
 
-`self.machines` does the corresponding work for machines. It compares our classes with the stored
-data, and drives migrations. Its `machine_of(key)` names a command's machine, and is empty for a
-handler. Its `is_due` says that all nodes are ready for a migration that has not happened yet.
+Callers
+-------
+The shard calls `refresh` at its start, and `begin` when consensus has opened its files. After that
+it reports events (`members`, `lead`, `receive`, `caught_up_changed`), and calls `tick` every
+second. It also sets `accepts_changes`, `databases` and `is_current`. The *dispatch table*, which
+caches the function for each command name, calls the methods of the last section to look one up. It
+calls `agreed` when an entry has changed the agreement.
+
+Machines
+--------
+`self.machines` does the corresponding work for machines. A migration ends the use of the old class
+with one log entry, the *switch*, and writes wait while that is on its way.
+
+    machine_of(key)       the name of a command's machine, or "" for a handler
+    examine()             our classes by machine and version, and whether each fits the stored data
+    active_version(key)   the version of the class that runs this command now
+    refusal(key)          an error if the stored data keep this node from running it, or None
+    is_due                all nodes are ready for a migration that has not happened yet
+    drive(leads)          starts the due migrations on a leader, and stops driving them otherwise
+    step(name, ...)       the function for a migration's entry, or None if we lack its class
+
+`self._functions` has our own functions: `find` returns the one that matches a version, and `newest`
+the one that the program prefers. `peers.below(level)` lists the members that have not reported at
+least that level. Members that have never reported count as level 0.
 """
 
 from __future__ import annotations
@@ -146,6 +167,7 @@ def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
 
 
 def _fits_into_note(offers: Offers) -> bool:
+    # Despite its name, DIGESTS_BYTES_MAX limits notes of all kinds.
     return len(encode(Program(LEVEL, offers))) <= DIGESTS_BYTES_MAX - NOTE_SPARE_BYTES
 
 
@@ -160,7 +182,9 @@ def do_agree(node: Context, words: Words) -> bool:
         return False  # it was made without knowing the newest one
     agreement = read_agreement(words[2])
     if store.level < LEVEL_MIN <= agreement.level and is_converting(store):
-        return False  # a running migration would convert its remaining items in another way
+        # A migration from below LEVEL_MIN is still converting items. At the new level, it would
+        # convert the remaining ones in another way, so the level must wait.
+        return False
     if len(words) > 3:
         store.databases.seed = words[3]
     store.agree(agreement._replace(index=store.version))
@@ -193,26 +217,34 @@ class Versions:
         self.loop = loop
         self.owner = owner
         self._functions = Functions(host.worker_map)
-        self.mine = Program(LEVEL, {})
+        self.mine = Program(LEVEL, {})  # our announcement; LEVEL is the highest that we know
         self.foreign: dict[str, HandlerVersion] = {}  # agreed on, and not in this program
 
         # The ways in which the log may run with other code than the agreed version.
         self.accepts_changes = False  # `--accept-changes`; by itself, only for a single node
-        self.is_lenient = False  # changes are accepted until this node has caught up
+        # Changes are accepted until this node has caught up. `repair.reload` and `apply_stall` set
+        # this to end a stall, as for RAFT.ACCEPT, and `repair.reload` clears it.
+        self.is_lenient = False
         self._is_comparing = False  # see `set_comparing`
-        self.accepted: dict[str, HandlerVersion] = {}  # agreed versions that newer code replaces
-        # Those of them for which the edit is not of the kind that `may_be_unchanged` allows.
+        # By key: the agreed versions that we lack, and for which we run our newest function.
+        self.accepted: dict[str, HandlerVersion] = {}
+        # The keys in `accepted` whose handler, or code that it refers to by name, has changed. For
+        # the others, the edit may be harmless. The replay tools report the two kinds separately.
         self.surely_edited: set[str] = set()
         self.on_trial: dict[str, HandlerVersion] = {}  # agreed versions whose edits are on trial
 
         self._leads = False
         self.databases = COUNT_FIRST  # how many this node's settings ask for
         self._is_young = False  # the cluster was founded after this node started
-        self.used: dict[str, int] = {}  # versions used in the log since the newest snapshot
+        # By key: the versions that the log has run, and that a restart would therefore need. The
+        # dispatch table clears this when a snapshot begins.
+        self.used: dict[str, int] = {}
         self.peers = PeerPrograms(loop.time)
         self.is_current = False  # the node has caught up with the log
         self._is_stale = True  # a table changed since `refresh`
-        self._proposed = (-1, 0.0)  # the index that our last proposal replaces, and when to retry
+        # The `index` of the agreement that our last proposal replaces, and the loop's time at which
+        # we may repeat that proposal. -1 matches no agreement, and so allows a proposal at once.
+        self._proposed = (-1, 0.0)
         self._asked_level = LEVEL_MIN  # the highest level that this node has needed
         self._warned: set[str] = set()
         self.folder = folder
@@ -238,7 +270,11 @@ class Versions:
         return self.is_lenient or (self.accepts_changes and not self.peers.members)
 
     def set_comparing(self, is_comparing: bool) -> None:
-        """Allow or forbid edited handlers in a replay. Allow them only while it is checked."""
+        """Allow or forbid edited handlers in a replay under `pyraft-fast dev`.
+
+        `digests.outcomes` allows them up to the last entry whose outcome it has on record. After
+        that entry, nothing would notice if they stored other data than the agreed code.
+        """
         if is_comparing != self._is_comparing:
             self._is_comparing = is_comparing
             self.find_foreign()
@@ -313,6 +349,7 @@ class Versions:
     def agreed(self) -> None:
         """React to a new agreement."""
         agreed = self._in_force()
+        # A trial ends when the version that it stands in for is no longer the agreed one.
         self.on_trial = {key: old for key, old in self.on_trial.items() if agreed.get(key) == old}
         self.find_foreign()
         if self._leads:
@@ -341,6 +378,8 @@ class Versions:
                 self.foreign[key] = handler_version
                 self._warn_if_edited(key, handler_version)
         if had_foreign != bool(self.foreign):
+            # A follower with a foreign handler answers LOADING. It may stall at any moment, and a
+            # write that it had accepted would then take effect elsewhere without a reply from here.
             self.owner.update_loading()
 
     def _update_machines(self) -> None:
@@ -595,6 +634,8 @@ class Versions:
 
     def _next(self, agreement: Agreement) -> Agreement | None:
         """The agreement to propose, or None if the current one is right or has to stay."""
+        # A member that has only just joined gets half a second to report, before we propose the
+        # first agreement that allows writes.
         if self.why_too_old() or (agreement.level < LEVEL_MIN and self.peers.has_newcomers()):
             return None
 
@@ -626,8 +667,8 @@ class Versions:
         """Propose to replace `agreement` with `changed`."""
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         words = [AGREE, agreement.index, changed.encode()]
-        # From this level on, commands' random numbers depend on a replicated seed. Supply the
-        # first.
+        # From the level RANDOM_SEEDS on, commands' random numbers depend on a replicated seed. The
+        # entry that reaches this level carries the first one.
         if agreement.level < RANDOM_SEEDS <= changed.level:
             words.append(self.owner.new_seed())
         self.owner.write_ahead(words)
@@ -731,7 +772,8 @@ class Versions:
     def _dispatch_to_machine(self, key: str, newest: Function) -> Function | RaftException:
         """Like `dispatch`, for a machine's write, which the leader's write pipeline will run."""
         if not self.peers.members and self.machines.is_due:
-            return newest  # the migration goes into the log first
+            # A single node logs its migration before this write, so the new class will run it.
+            return newest
         # This is a stated version, so it matches by its number alone.
         active = HandlerVersion(self.machines.active_version(key), 0, True)
         return self.machines.refusal(key) or self._functions.find(key, active) or newest
@@ -809,8 +851,9 @@ class Versions:
             return ours.function
 
         def refused(node: object, words: Words) -> None:
-            # The text may differ between nodes, but the class must not. RAFT.ONCE, which stores
-            # replies for retries, goes by the class, so the data would differ.
+            # Always raise TryAgain, whatever this node's reason is. RAFT.ONCE decides by an error's
+            # class whether to store it for retries, so different classes would give the nodes
+            # different data. The text may differ.
             raise TryAgain(str(self.machines.refusal(key) or refusal(low, handler_version or ())))
 
         mark(refused, source=Source.BUILT_IN)
@@ -819,7 +862,8 @@ class Versions:
     def _step(self, name: str) -> Function:
         """The handler for a step of a migration. Raises CannotApply."""
         function = self.machines.step(name, self.may_accept)
-        # The name is MIGRATE, which may be followed by a machine and its version.
+        # The name is MIGRATE, which may be followed by a machine and its version. "" and "0" are
+        # the defaults for those two. The applier is inside the entry by now, hence `is_begun`.
         _, machine, version, *_ = *name.split(), "", "0"
         if function is None:
             handler_version = HandlerVersion(int(version), 0, True)
