@@ -234,7 +234,7 @@ def _election_range(value: object) -> tuple[int, int]:
         least, *more = map(read, ends)  # type: ignore[call-overload]
         (most,) = more or [read(2 * least)]
     except (ConfigError, TypeError, ValueError):
-        least = most = 0
+        least = most = 0  # leads to the error below, which explains the whole format
     if least >= most:
         raise ConfigError(
             f"{_shown(value)} is not MIN-MAX in milliseconds, such as 300-600, with MAX no more "
@@ -833,6 +833,7 @@ class Settings:
             raise ConfigError("--zookeeper-port needs a cluster of one group; leave out --groups")
         if bool(self.group_number) != bool(self.group_seeds):
             raise ConfigError("--group-seeds and a --group other than 0 must be given together")
+        # Groups call each other on the clients' port, and log in there with the cluster's secret.
         if (self.password is not None or self.acl_file) and not self.has_secret:
             raise ConfigError("groups with a password also need --cluster-secret-file")
         if (self.tls_port or self.tls_cluster) and not (
@@ -933,6 +934,7 @@ class Settings:
         That process rebuilds its settings from them with `from_serving`.
         """
         names = [name for name, setting in SETTINGS.items() if not setting.secret]
+        # It needs these two secrets, because it makes the connections to the other nodes.
         names += ["cluster_secret", "tls_key_file_pass", "load", "segment_bytes"]
         return {name: getattr(self, name) for name in names}
 

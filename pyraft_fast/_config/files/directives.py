@@ -198,7 +198,7 @@ def _choose_volume(found: Configuration, default: str) -> str:
 
 
 def _has_node_files(folder: str) -> bool:
-    paths = [*Path(folder).glob("*"), *Path(folder).glob("group-*/*")]
+    paths = [*Path(folder).glob("*"), *Path(folder).glob("group-*/*")]  # a folder for each group
     return any(names.is_node_file(path.name) for path in paths)
 
 
@@ -217,6 +217,8 @@ def _is_known(directive: Directive) -> bool:
 
     # For a suggestion, undo the syntax of other formats, as in `--tls_port=6380`.
     word = re.split(r"[=:]", name.lstrip("-"))[0].replace("_", "-")
+    # We tolerate an unknown line only if it looks like a typical directive: it has a value, and a
+    # well-formed name with a dash that does not suggest protection.
     is_name = directive.words and re.fullmatch(r"[a-z][a-z0-9-]{1,60}", name)
     may_be_new = is_name and "-" in name and not PROTECTIVE.search(name)
     # A new directive often resembles an older one that we ignore, so that likeness is no error.

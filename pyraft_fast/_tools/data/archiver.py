@@ -5,6 +5,11 @@ a second, and adds them to a folder (see `archive`). Any node will do, since all
 committed log. From time to time it also downloads a snapshot, which shortens restores and lets old
 files go. A node keeps its log for us only while we keep asking, so we poll during long work too.
 
+`backup` calls `Archiver.run`, which repeats `step`: poll, remove obsolete files, and fetch a
+snapshot if one is due. A poll uses two commands. RAFT.CLOCK returns the time on the log's clock.
+`RAFT.ENTRIES n` returns the cluster's id, the commit index, the term of entry n - 1 (0 if unknown),
+and records from entry n on, as pieces to be joined. It has no pieces if the node lacks entry n.
+
 Barriers
 --------
 A restore loads a snapshot and replays entries. A *barrier* is a place that a replay cannot be
@@ -167,8 +172,10 @@ class Archiver:
         self._clock_ms = 0  # the time of the cluster's log, at the last poll
         self._awaited = ""  # what keeps entries from being added, such as "disk space"
 
-        # Snapshots. We fetch one while the newest is below `_needed_index`, which is 0 until the
-        # cluster's first answer. Below `_barrier_index`, the archive is not even restorable.
+        # Snapshots. `_snapshot_index` is the last entry in the newest usable one, or 0. We fetch
+        # another while it is below `_needed_index`, which is 0 until the cluster's first answer.
+        # A routine snapshot raises only that index. A barrier also raises `_barrier_index`, and the
+        # archive is not restorable until a snapshot has reached that.
         self._snapshot_index = archive.backups[-1].last if archive.backups else 0
         self._needed_index = 0
         self._barrier_index = 1  # so an archive without a snapshot is not restorable
@@ -180,9 +187,10 @@ class Archiver:
         self._pause_seconds = PAUSE_SECONDS
 
         # Metrics. `current_at` is the last time at which a restore would have had every write.
-        # A restart must not reset that lag, so it starts from the age of the files. If those have
-        # a gap, `current_at` must stand still even before `_inspect` has set a barrier. So it
-        # advances only once a snapshot has reached `_gap_index`.
+        # Operators alert on its age. A restart must not silence that alert, so it starts from the
+        # time of the files. If those have a gap, the first poll would advance it wrongly, because
+        # `_inspect` finds the gap only afterwards. So it advances only once a snapshot has reached
+        # `_gap_index`, which is 0 if there was no gap at the start.
         reached, age_seconds = _restorable(archive)
         self.current_at = time.monotonic() - age_seconds
         self._gap_index = self.last if reached < self.last else 0
@@ -213,7 +221,7 @@ class Archiver:
             self._poll()
         except Unavailable as error:
             has_ever_answered = self._needed_index > 0
-            if not has_ever_answered:
+            if not has_ever_answered:  # the address may be wrong, so tell the operator at once
                 raise
             self._wait_for("the cluster", str(error))
             self._inspect()
@@ -260,6 +268,7 @@ class Archiver:
     def _inspect(self) -> Archive:
         """List and return the archive. If files are missing or damaged, require a new snapshot."""
         archive, inspector = Archive(self._folder), self._inspector
+        # While the archive is not restorable, a new snapshot is due anyway.
         if self.is_restorable() and (problem := inspector.problem(archive, self.last)):
             self._say(f"warning: {problem}; fetching a new snapshot to continue from")
             self._snapshot_index, self.lost_at = 0, time.time()
@@ -354,7 +363,7 @@ class Archiver:
                 break
 
             more = b"".join(map(raw, pieces))
-            for record in records(more, 0, 1):
+            for record in records(more, 0, 1):  # from offset 0, without padding
                 newest = header(record)
                 last, term = newest.index, newest.term
                 self._note_barrier(record, last)
@@ -377,8 +386,8 @@ class Archiver:
         """Whether the node has another entry in the place of our last one, judging by its time.
 
         In Raft, index and term identify an entry. But if all nodes were put back from copies of
-        their folders, they can use both a second time. That interrupts our polls, so the extra
-        request is needed only after a pause.
+        their folders, they can use both a second time. That interrupts our polls, so we make the
+        extra request only if two poll intervals have passed since the last check.
         """
         if self._term and time.monotonic() - self._matched_at > 2 * POLL_SECONDS:
             pieces = self._client.command("RAFT.ENTRIES", self.last)[3]
@@ -430,7 +439,7 @@ class Archiver:
         entries, outcomes = zip(*parts, strict=True)
         name = entries_name(self.cluster, header(entries[0]).index, last)
         with replacing(os.path.join(self._folder, name), [b"".join(entries + outcomes)]):
-            pass
+            pass  # `replacing` writes the file, and gives it its name when the block ends
 
     def _fetch_snapshot(self) -> None:
         """Download a snapshot, check it, and add it to the archive. Raises RaftException."""
@@ -460,6 +469,7 @@ class Archiver:
                 os.unlink(incoming)
                 return
             os.rename(incoming, path)
+            # With large data, wait until the log has grown by the size of a snapshot.
             self._log_bytes_left = max(SNAPSHOT_LOG_BYTES, os.path.getsize(path))
 
         self._snapshot_index = meta.index

@@ -1,4 +1,4 @@
-"""Reads deadlines from a running server, as epoch milliseconds on that server's clock.
+"""Reads deadlines from a running server, as milliseconds since the epoch.
 
 A remaining time would not do: it is out of date when it reaches the cluster, and it differs in
 every *round*, or pass of `import --follow` over the keys. An untouched key would look changed.
@@ -43,6 +43,9 @@ class Deadlines:
 
         Key a expires at 1500. Key b expires at 1700 or 1701, so we ask again, up to ATTEMPTS times.
         A deadline that is off by one would look like a change in the next round.
+
+        If the source refuses TIME too, we use this host's clock. The deadlines then vary a little
+        from round to round, and such keys may be sent again although they have not changed.
         """
         ends: dict[str, Any] = {}
         inexact = keys

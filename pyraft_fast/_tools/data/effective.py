@@ -17,6 +17,8 @@ the log shows that it was skipped. In doubt it is listed, and a write may then a
 `Sessions` gives each batch a verdict. It is FRESH if it has the next number, a DUPLICATE if its
 number was used, a GAP if an earlier batch is missing, and STALE if its session has been replaced or
 its node removed. A session is named by the `incarnation` and `start` in an entry's header.
+`judge` also uses up the number of a FRESH batch. `judge_all` does that for batches that share an
+entry, but only if all are FRESH. Otherwise it uses up none, and returns STALE.
 """
 
 from __future__ import annotations
@@ -90,7 +92,8 @@ class _EntryFilter:
             verdict = self._sessions.judge_all(results[0].batches)
         else:
             verdict = self._sessions.judge(head.incarnation, head.start, head.batch)
-        # If a batch was run twice from the same state, we take the first results to have won.
+        # A leader may execute a resent batch again, from the same state. Its two results then have
+        # the same base and different ids. We assume that the nodes applied the first of them.
         has_rival = verdict != FRESH and any(map(self._shares_base, results))
         if self._knows_sessions and (has_rival or verdict in (GAP, STALE)):
             self._mark_skipped(results)
@@ -99,7 +102,7 @@ class _EntryFilter:
         # A duplicate gets here too. The nodes may have skipped the first copy for a reason that we
         # cannot see, and applied this one. It is not listed again, but results may build on it.
         for result in results:
-            self._recent.append(result._replace(results=b""))
+            self._recent.append(result._replace(results=b""))  # the data would only take memory
             self._skipped_ids.discard(result.id)
             # Large results come in parts, and only the data show whether all of them arrived.
             # If not, the nodes skipped the entry, so its base may still be valid.

@@ -140,6 +140,7 @@ def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: War
     """Replay an AOF and send its keys. `files` maps each part's name to its path, in order."""
     scratch = Scratch()
     for number, (name, path) in enumerate(files.items(), 1):
+        # Each part begins in database 0, whatever the part before has selected.
         size, scratch.database = os.path.getsize(path), 0
         with open_at_start(path) as file:
             if read_top(path).startswith(NAMES):
@@ -162,6 +163,7 @@ def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: War
 def _copy_backup(path: str, target: ImportTarget, show: Show, warn: Warn) -> None:
     """Import keys, scripts and functions. Only `restore` brings back users and machines."""
     meta = snapshot.verify_snapshot(path)
+    # `rdb_entries` needs the shift to convert deadlines from the log's clock to the wall clock.
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
 
     # The first pass lists the stores, the scripts, and the keys that are not strings, which a

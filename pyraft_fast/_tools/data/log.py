@@ -96,6 +96,7 @@ def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
 def _texts(target: int, words: list[Any], arguments: Arguments) -> list[str]:
     """A command's words as text, without passwords and their hashes."""
     if target == SYSTEM_TARGET:  # the further arguments are internal, and may hold users
+        # A system command's name may contain spaces. We show it and the first argument, if text.
         subject = [word for word in words[1:2] if isinstance(word, str)]
         return ["agree"] if words[0] in AGREEMENT_ENTRIES else [*words[0].split(), *subject]
     texts = without_secrets([_decoded(word) for word in arguments.shown(words)])

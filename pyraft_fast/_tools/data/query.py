@@ -31,7 +31,8 @@ from pyraft_fast.errors import (
 
 # The default address: all nodes of `pyraft-fast dev`, since the user may have killed any of them.
 DEV_PORTS: Final = "5010,5020,5030"
-# Longer than a node waits for its cluster by default, so that we get its error and not a timeout.
+# By default, a node that has no leader fails a command after 2.5 s (see --failover-wait). We wait
+# longer, so that we get its error and not a timeout.
 ANSWER_SECONDS: Final = 4.0
 ERRORS_BY_CODE: Final = {ClusterDown.code: ClusterDown, Loading.code: Loading}
 
@@ -66,8 +67,9 @@ def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:
 def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool = False) -> Any:
     """Run one command on `member`, with the credentials in `named`, and return its reply.
 
-    The command is sent right behind AUTH. If AUTH fails, it runs as the default user, which may be
-    enough. With `needs_login`, a wrong password is an error even then.
+    We send AUTH and the command together. If AUTH fails, the node runs the command as the default
+    user. If that succeeds, we return the reply, unless `needs_login` is set: a wrong password then
+    raises WrongPass.
 
     Raises NoAnswer if the node cannot be reached, and another RaftException for an error reply.
     """

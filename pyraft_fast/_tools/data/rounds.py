@@ -8,6 +8,10 @@ changed since the previous round, and removes those that have disappeared.
 
 A key is removed only if the source answers EXISTS with 0. SCAN alone proves nothing: a master of a
 Redis Cluster lists only its own keys, and answers MOVED or ASK for the others.
+
+The source's `ask` raises an error reply, while `ask_all` pipelines commands and returns errors as
+values. The target queues writes until its batch is full or we call `flush`. It lists keys that
+failed in `refusals`, and takes a key off that list when a later write of it succeeds.
 """
 
 from __future__ import annotations
@@ -201,11 +205,14 @@ class Copier:
             nbytes += len(payload)
             checksum = int.from_bytes(payload[-CHECK_BYTES:], "little")
             now.record(key, checksum, end_ms)
+            # We record a key before the cluster has answered. If it was refused, the cluster may
+            # lack the value in spite of an equal checksum, so we send it again.
             has_value = old_checksum == checksum and (database, key) not in target.refusals
             if has_value and end_ms == old_end_ms:
                 continue
 
             self._sent += 1
+            # `renew` sets only the deadline. It returns False if our copy has expired meanwhile.
             is_renewable = has_value and len(payload) > RESENT_BYTES_MAX
             if not (is_renewable and target.renew(database, key, end_ms)):
                 target.put_payload(database, key, end_ms, payload)
@@ -226,7 +233,7 @@ class Copier:
         body = payload[:-FOOTER_BYTES]
 
         # The footer has an RDB version, which may be too new for the cluster, and a checksum.
-        # `seal` adds a new one with version 10.
+        # `seal` adds a new footer with version 10, that of Redis 7.0, which our nodes read.
         sealed = seal([body])
         try:
             names = _library_names(sealed) if body else set()

@@ -43,6 +43,7 @@ class Scratch:
     """A private data set, on which the node's built-in commands run.
 
     Commands take this object for their node, so it has the attributes that they expect of one.
+    Those are `store`, `command_gate`, `random`, and `worker`, which has the table of commands.
 
     A key that cannot be imported holds a placeholder with the reason. The placeholder follows the
     key through RENAME, and disappears with DEL or SET, so only problems that last are reported. It

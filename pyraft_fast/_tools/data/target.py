@@ -4,9 +4,12 @@ Most keys become one `RESTORE ... REPLACE` with an absolute deadline. That is id
 go in a pipelined batch, part of which a leader change may repeat. A large collection would block
 the nodes, so it is built in `pieces` under a temporary name, its *staging key*, and then renamed.
 
-Sizes are measured in bytes and in *words*, the strings and numbers in a value. The time that
-RESTORE takes depends on the latter. A `Value` is a pair of a type and its contents. The type RECORD
-is a handler's value whose parts keep their Python types, and it has a payload format of its own.
+The time that RESTORE takes depends on how many strings and numbers a value has. The counts named
+`words` measure that: a hash of three fields has six, as many as it would add to an HSET.
+
+A `Value` is a pair of a type and its contents. The type RECORD is unrelated to the log's records.
+It marks a value such as {"price": 250} that a handler has stored. Redis' format would turn the 250
+into text, so such a value has a payload format of its own.
 
 `Batches` is a client with two ways to send. `command` runs one command exactly once, and raises its
 error. `batch` pipelines several, and returns their errors among the replies.
@@ -162,7 +165,10 @@ class ImportTarget:
         return self.client(database).batch([command]) == [1]
 
     def send(self, database: int, command: list[Any]) -> None:
-        """Queue an idempotent command whose first argument is a key."""
+        """Queue an idempotent command whose first argument is a key.
+
+        A leader change may reorder a batch, so call `flush` between two commands for the same key.
+        """
         is_full = (
             len(self._waiting) >= BATCH_COMMANDS
             or self._waiting_bytes >= BATCH_BYTES
@@ -234,7 +240,10 @@ class ImportTarget:
 
             # This replaces the provisional deadline that `_build` has set.
             client.command(*(("PEXPIREAT", staging, end_ms) if end_ms else ("PERSIST", staging)))
-            for commands in lifetimes_of(staging, value):  # last, since they may remove fields
+
+            # Give the fields of a hash their own deadlines. One that has passed removes its field,
+            # so this must follow `_build`, which checks the number of fields.
+            for commands in lifetimes_of(staging, value):
                 may_be_gone = True
                 for reply in client.batch(commands):
                     if isinstance(reply, RaftException):

@@ -22,6 +22,7 @@ More terms
   types that msgpack knows. `freeze` makes it, and `thaw` turns it back.
 - A *digest* is a hash of a command's changes. An entry's *outcome* is the digest of what its
   handlers and scripts did. Nodes record outcomes beside the log.
+- A *run* is one execution of a command. A replay numbers its runs from 0, without system commands.
 - A *repair* is an entry at which nodes whose data differed took another node's snapshot.
 - A `nid` is a node's id. Its *incarnation* is a random number, drawn when it created its files.
 
@@ -34,6 +35,8 @@ that are replayed are only read.
 
     the tool                              the child
     comparison ─► ReplayProgram ─ pipe ─► Player ─► the node's real Applier ─► handlers
+
+A long answer comes in several messages, called *blocks*, and an empty message ends it.
 
 The modules
 -----------

@@ -8,8 +8,16 @@ A log may have millions of commands, so a first pass compares only checksums. If
 second pass in fresh processes replays the log again, and collects the values for a few examples.
 A *run* is one execution of a command. Runs are numbered in log order, alike in both passes.
 
-The query "trace" takes the numbers of runs and a list of keys. It returns the details of those
-runs, and the last writer of each key. "state" returns a checksum for every key.
+`ask` sends a query to a program's process, and `value` or `blocks` reads the answer. The first
+three queries replay the log from a starting point up to an index:
+
+    run         returns a summary: the last `index` applied, how many `commands` ran, those that are
+                `missing` from the program, and the `read_error` if the log ended early
+    checksums   returns blocks with three numbers for each run, and then the summary and the count
+                of runs for each command name
+    trace       also takes the numbers of runs and a list of keys. It returns the details of those
+                runs, and the last writer of each key
+    state       returns blocks with a checksum for every key, after a replay
 """
 
 from __future__ import annotations
@@ -237,7 +245,8 @@ class _Runs:
 def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int, _Runs]:
     """Compare two programs' blocks of checksums, and group the differing runs by command name.
 
-    The keys are the numbers that the tracer has given to the names.
+    The result's keys are numbers for the names, given in order of first appearance. Both programs
+    replay the same commands, even those that one lacks, so their numbers and blocks line up.
     """
     found: dict[int, _Runs] = {}
     number = 0

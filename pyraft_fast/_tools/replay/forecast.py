@@ -8,18 +8,24 @@ For handlers, we compare the versions that the cluster has *agreed* on in its lo
 the new program *offers*. For machines, the terms are those of `machines._versions`:
 
     lineage   all versions of one machine that the program has
-    release   one of these versions; `lineage.newest` is the one to be deployed. The data are at
-              `lineage.version` (0 if there are none), and migrate to `lineage.next`, if any
+    release   the class of one such version; `lineage.newest` is the one to be deployed. The data
+              are at `lineage.version` (0 if there are none), and migrate to the release
+              `lineage.next`, if any. "The running release" is the class that the cluster has now
     shape     the declarations of a release's class. Its `steps` convert fields from the version
               before, and its `drops` name the data to delete
     table     a field that is a dict, whose *items* are stored one by one
     path      a field, or a field inside its values, as in "users[].phone"
+    schema    the stored type of each field, as nested dicts
     form      the codec of a field's values: `fetch` decodes one, and `keep` encodes it
     timer     a call that a machine has scheduled, and keeps in a field
     entry     the cluster's record of the machine in its *catalog*: version, schema, removed fields
     to fill   to store a new field's default in the items that were written without it
 
 The *level* is the version of pyraft-fast's own behaviour on which the cluster has agreed.
+
+`Player` calls `forecast` once. That compares the handlers, and then takes each machine through
+three stages: compare its class with the catalog, migrate its data, and check the migrated data. The
+functions of `advice` yield further warnings, ready to be shown.
 """
 
 from __future__ import annotations
@@ -54,7 +60,7 @@ class HandlerRollout(NamedTuple):
     """
 
     is_single_node: bool = False
-    running: Mapping[str, Definitions] = {}  # empty if the node runs a release before 0.10
+    running: Mapping[str, Definitions] = {}  # empty if the node runs pyraft-fast before 0.10
     planned: Mapping[str, Definitions] = {}
     stated_versions: Mapping[str, Sequence[int]] = {}  # those that all running nodes declare
 
@@ -77,7 +83,8 @@ def forecast(
 ) -> dict[str, list[str]]:
     """Return lines for the operator, under the keys "changes", "warnings" and "refused".
 
-    `store` holds the backup, and is migrated in place.
+    `store` holds the backup, and is migrated in place. `machines` has the new program's lineages.
+    `offers` has that program's versions of each write command, with the preferred one first.
     """
     changes, warnings, unavailable = _handlers(store, machines, offers, rollout or HandlerRollout())
 
@@ -88,8 +95,8 @@ def forecast(
         changes.append(f"{name} is not in this program; its data stay")
 
     # Migrating overwrites the catalog, so all comparisons with the running release come first.
-    # A *question* arises if the program removes one field and adds another, without saying whether
-    # that is a rename.
+    # `questions` returns a refusal if the program removes one field and adds another without saying
+    # whether that is a rename. `in_order` puts machines last whose migration may need another one.
     questions = machines.questions()
     failures: list[str] = []
     for lineage in machines.in_order():
@@ -106,7 +113,8 @@ def forecast(
             warnings += [*notes, *advice.stopped_timers(lineage), *_duplicates(lineage)]
             warnings += _unreadable(lineage)
 
-    # A failure's message has more exact advice than the questions have.
+    # A failure's message has more exact advice than the questions have. Misfit timers are stored
+    # calls that the new classes would reject.
     refused = [*unavailable, *(failures or questions), *machines.misfit_timers()]
     return {"changes": changes, "warnings": warnings, "refused": refused}
 
@@ -123,22 +131,26 @@ def _migrate(
 
     Raises CommandError if a cluster would refuse the release.
     """
+    # `local_entries` derives each command from the current state, so we must apply one before we
+    # take the next. We describe a step before applying it, while the old version is still there.
     is_filling = False
     for words in machines.local_entries(lineage):
-        step = words[3]  # the words are [command, machine, version, step, ...]
+        step = words[3]  # the words are [command, machine, serial number, step, ...]
         if step in ("switched", "replace"):  # either puts the next version into effect
             _raise_level(store)
             changes += _migration(lineage)
             warnings += advice.unconverted(lineage.next or lineage.newest)
         elif step == "fill" and not (is_filling or lineage.next):
             is_filling = True  # ask only once, since the answer may take a pass over all items
+            # A generated default, such as a random id, would differ in every read until it is
+            # stored. `awaits_defaults` says whether an item still lacks one.
             if lineage.newest.awaits_defaults():
                 warnings.append(
                     f"{lineage.name} has a new field with a generated default, so reads of old "
                     "items wait until it is stored. If they may share one value, use "
                     "`Stored(missing=...)`"
                 )
-        machines.apply(None, words)
+        machines.apply(None, words)  # None takes the place of the node
 
 
 def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
@@ -146,8 +158,14 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
 
     The changes are removed and renamed fields. A field that is merely removed from its class keeps
     its data. They are deleted only if the class also names it in `drops`.
+
+    `entry.removed` has the paths that earlier releases have removed, and whose data remain.
+    `release.dropped` has the paths inside values that `drops` names. `release.evolution` compares
+    one field's types. It lists the paths that are `removed` now, and has `notes` on new kinds of
+    values that the old class cannot read.
     """
     entry, release, name = lineage.entry, lineage.newest, lineage.name
+    # The fields to compare. There are none if the version number changes.
     fields = entry.schema if entry.version == release.version else ()
     found = [release.evolution(field, entry) for field in fields]
     removed = [path for one in found for path in one.removed]
@@ -179,8 +197,8 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
     removals += [
         f"renames {renaming} in {name}.{field}"
         for field, old in entry.labels.items()
-        # Labels record what stored enum values and names mean. We do not compare them for a field
-        # that a new version converts.
+        # Labels map the names of enum members and attributes to what is stored for them, as in
+        # {"PAID": "2"}. We do not compare them for a field that a new version converts.
         if field not in release.shape.steps or fields
         for renaming in renamings(old, release.labels.get(field, {}))
     ]
@@ -217,6 +235,8 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
     """
     release = lineage.newest
     for field, form in release.shape.value_forms.items():
+        # `view` is the field's store. It has a table's items under *names* that encode their keys,
+        # and any other field under its own name. `raw` returns a value without decoding it.
         view, problems = release.part_of(field), []
         names = [*dict.keys(view.data)] if field in release.tables else [field]
         for name in () if form.is_simple else names:  # simple values are stored as they are
@@ -224,8 +244,9 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
                 if (stored := view.raw(name)) is not None:
                     value = form.fetch(stored, notes := noting())
 
-                    # Filling has skipped this item. Encoding it raises the reason, such as a
-                    # default that does not fit its type: `note: str = None`.
+                    # `fetch` records in `notes` whether it had to supply a default. If so, filling
+                    # has skipped this item. Encoding it raises the reason, such as a default that
+                    # does not fit its type: `note: str = None`.
                     if notes.lacks_default:
                         form.keep(value)
             except Exception as error:
@@ -252,6 +273,7 @@ def _duplicates(lineage: Lineage) -> Iterator[str]:
         # An index can be read only inside a command. The flags begin a write that may not block.
         transaction.begin(name, True, False)
         try:
+            # Each pair has two items with the same indexed value.
             pairs = [*vars(machine)[name]._order.duplicates()]
         finally:
             transaction.end()
@@ -265,7 +287,11 @@ def _duplicates(lineage: Lineage) -> Iterator[str]:
 def _handlers(
     store: Store, machines: Registry, offers: Offers, rollout: HandlerRollout
 ) -> tuple[list[str], list[str], list[str]]:
-    """The changes to the write handlers, the warnings, and the writes that would be refused."""
+    """The changes to the write handlers, the warnings, and the writes that would be refused.
+
+    Every node runs a handler, so it is available only while all nodes have one version in common.
+    `can` says whether the new program has the agreed version.
+    """
     changes, warnings, refused = [], [], []
     agreed = store.agreement.commands
     for name in sorted(agreed.keys() | offers.keys()):

@@ -6,6 +6,10 @@ while it ran. If the log ends early or has a gap, it reports why.
 The log is a series of files, or *segments*. Each holds *write groups*: the entries of one write to
 disk, with the commit index at that time. The files are only appended to, so they also hold entries
 that a later leader has replaced. `NodeHistory.entries` filters those out.
+
+A small file beside the log, the *manifest*, names the newest segment and says how far it is synced.
+Without it, a log that has lost its end would look complete. `synced_offset` and `has_lost_end` read
+it.
 """
 
 from __future__ import annotations
@@ -78,8 +82,9 @@ class History(ABC):
     def __init__(self) -> None:
         self.warnings: list[str] = []  # what could not be read
 
-        # Why the log could not be read on, or "". While `entries` yields the first record after a
-        # gap, this is the cause of the gap. Once it has finished, this is why the log ended early.
+        # The latest damage that `entries` has met, or "". While it yields the first record after a
+        # gap, this is the cause of the gap. It is cleared after that record, if that is committed.
+        # So if it is still set at the end, no committed entry has followed the damage.
         self.read_error = ""
 
         # How many entries at the end are not known to be committed. It is 0 until `entries` is
@@ -163,11 +168,7 @@ class NodeHistory(History):
             return read_file(self.disk, segment.path, segment.head.size_bytes)
 
     def _lacks_newest(self, folder: str, file_names: list[str]) -> bool:
-        """Whether the log once went on after its last readable file.
-
-        A small file beside the log, the *manifest*, names the newest segment and how far it is
-        synced.
-        """
+        """Whether the manifest names a segment after the last readable one, which is lost."""
         last, listed = self._segments[-1], names.segments(file_names, self.nid)
         if not has_lost_end(folder, last.head):
             return False
@@ -188,6 +189,10 @@ class NodeHistory(History):
 
         So an entry waits until a commit index covers it. Those that still wait at the end of the
         log are yielded last, with `uncommitted` set.
+
+        An empty record from `_write_groups` marks a break in the log, and drops all waiting
+        entries. Some may have been committed, but the part that we lack may also have replaced
+        them. The caller can report a gap, whereas a wrong entry would give wrong data unnoticed.
         """
         self.uncommitted = 0
         waiting: deque[tuple[int, bytes]] = deque()

@@ -46,6 +46,8 @@ class ReplayCheck:
 
         # One digest covers the commands of machines, and one all others. Each is 0 if none ran.
         replayed = self._outcome.machines, self._outcome.keys
+        # `take` returns the recorded pair, or None if the files do not tell. If the entry has an
+        # outcome now but is known to have had none, it returns (0, 0), which is a difference.
         recorded = self._recorded.take(index, term, has_outcome=any(replayed))
         if recorded is None:
             self.unchecked_count += any(replayed)

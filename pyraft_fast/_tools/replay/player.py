@@ -4,7 +4,18 @@ Handlers see the node as they would while it applies its log: data, time, random
 deadlines all come from the entries. The node has no threads, ports or files.
 
 This is the child's end of the pipe, and `program.ReplayProgram` is the other. A query such as
-["run", start, 207] calls `Player.answer_run`. Queries about the data refer to the latest replay.
+["run", start, 207] calls `Player.answer_run`. The tools send their queries in these orders:
+
+    restore                  "run", then "save"
+    replay, first process    "run" or "checksums", then "state": finds what differs
+    replay, second process   "trace", then "plain_bytes" and "held": collects examples
+    versions                 "forecast"
+
+The first query in each row builds the data, and the others refer to those data.
+
+The log holds fingerprints of the handlers' code, so we can tell which handlers have been edited
+since. A node must not run the log through edited code, or skip a command, because its data could
+then differ from the others'. A replay carries on in both cases, and lists them in its summary.
 """
 
 from __future__ import annotations
@@ -42,7 +53,7 @@ from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.node import RaftNode
 
 READY: Final = b"ready"  # the program has reached the start of its node
-END: Final = b""  # follows the last block
+END: Final = b""  # ends an answer that consists of several messages
 # An entry names the incarnation of the node whose clients wait for its replies. The player has no
 # clients, so it takes one that no entry has. 0 would not do, since it marks entries of no node.
 NO_NODE: Final = 2**64 - 1
@@ -54,14 +65,17 @@ class ReplaySummary(TypedDict):
     index: int  # the last entry that was applied
     goes_on: bool  # the log has entries after the last one that was asked for
     read_error: str  # why the log ended early, if it did
-    commands: int  # how many ran, without the nodes' own
+    commands: int  # how many ran, without system commands
     repairs: list[int]  # the entries at which nodes took another node's data
     has_results: bool  # the data include results of machines' writes
 
     missing: dict[str, int]  # the log has these commands, so many times, but the program does not
     failures: dict[str, int]  # their handlers raised, so many times
-    surely_edited: list[str]  # their code differs from the code that wrote the log
-    changed: list[str]  # code that they may depend on differs
+    # The subset of `changed` in which the handler itself, or code that it names, was edited.
+    surely_edited: list[str]
+    # Their fingerprint differs from the log's. It also covers code that a handler merely might
+    # reach, as through `getattr`, so the edit may be harmless.
+    changed: list[str]
     superseded: list[str]  # the program also has a newer version of them, which did not run
 
     differing_index: int  # the first entry whose outcome is not the recorded one, or 0
@@ -70,7 +84,11 @@ class ReplaySummary(TypedDict):
 
 
 class _ReplayApplier(Applier):
-    """An applier that, unlike a node's, continues past commands that the program lacks."""
+    """An applier that, unlike a node's, continues past commands that the program lacks.
+
+    `service.shard` holds the parts of a node. Its dispatch table finds commands by name. The
+    proposer, the read queue and the senders serve clients, and so have nothing to do here.
+    """
 
     def __init__(self, service: NodeService, running_digest: RunningDigest) -> None:
         super().__init__(
@@ -79,15 +97,18 @@ class _ReplayApplier(Applier):
             service.shard.proposer,
             service.shard.read_queue,
             service.shard.senders_to_flush,
-            lambda: None,
+            lambda: None,  # the callback for a change of members
             running_digest,
         )
         self.incarnation = NO_NODE
-        # This tracks the handlers' versions. `used` has those that the log has called, `accepted`
-        # those for which other code runs here, and `mine.offers` those that the program has.
+        # This tracks the handlers' versions. We read four of its collections, by handler name:
+        #   used            the version number with which the log has called the handler
+        #   accepted        the handlers that run although their fingerprint is not the log's
+        #   surely_edited   as in `ReplaySummary`
+        #   mine.offers     the versions of the handler that this program has
         self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()
-        self.system_command_count = 0  # internal commands in the log
+        self.system_command_count = 0
 
     @property
     def failures(self) -> dict[str, int]:
@@ -95,11 +116,11 @@ class _ReplayApplier(Applier):
         return dict(self._dispatch_table.failures)
 
     def changed(self) -> list[str]:
-        """The logged commands whose code has changed since they were written."""
+        """The handlers that the log has called, and whose fingerprint is not the log's."""
         return sorted(self._versions.accepted.keys() & self._versions.used.keys())
 
     def surely_edited(self) -> list[str]:
-        """Those of `changed` that differ in code that they name, and so certainly depend on."""
+        """Those of `changed` whose own code, or code that they name, was edited."""
         return [key for key in self.changed() if key in self._versions.surely_edited]
 
     def superseded(self) -> list[str]:
@@ -114,7 +135,10 @@ class _ReplayApplier(Applier):
     def find_command(self, target: int, words: Any) -> Any:
         """Look up a command as a node does, with a stand-in for unknown commands.
 
-        The stand-in takes any number of words, counts the command as missing, and fails.
+        The stand-in takes from 1 to UNLIMITED words, counts the command as missing, and fails.
+
+        While `_digesting` is set, the base class has the running digest wrap the command, which is
+        how a `Tracer` sees it. We never wrap system commands, so they are not traced or numbered.
         """
         if target == SYSTEM_TARGET:
             self.system_command_count += 1
@@ -134,7 +158,8 @@ class _ReplayApplier(Applier):
                 UNLIMITED,
                 self._dispatch_table.failures,
             )
-            # A tracer must see this run too, or two programs would number their runs differently.
+            # Two programs are compared run by run. If only one of them had this command and
+            # traced it, every later run would be compared with the wrong one.
             return self._running_digest.digested(command) if self._digesting else command
 
     def _refuse_missing(self, node: Any, words: Any) -> NoReturn:
@@ -149,7 +174,9 @@ class Player(Engine):
     An `Engine` starts and runs a node. `_host` is the program's `RaftNode`.
     """
 
-    uses_folder = False  # the node neither locks a folder nor is shared with other processes
+    # The node takes no lock on its folder. Nor does it look there for a node that another worker
+    # of a web server has started.
+    uses_folder = False
     history: History
     pipe: Connection
     _host: RaftNode
@@ -184,7 +211,10 @@ class Player(Engine):
             self._send("")
 
     def answer_checksums(self, start: list[Any], until: int) -> None:
-        """Replay. Send each command's checksums in blocks, then the summary and counts by name."""
+        """Replay, and send a number for each run's name, and checksums of its reply and changes.
+
+        They go in blocks. One more message has the summary, and how often each command ran.
+        """
         store = self._host.store
         checksums = Checksums(store, self.pipe.send_bytes)
         summary = self._play(start, until, Tracer(store, checksums))
@@ -195,7 +225,10 @@ class Player(Engine):
     def answer_trace(
         self, start: list[Any], until: int, numbers: list[int], keys: list[Any]
     ) -> None:
-        """Replay, and send details of the given commands and the last writers of the keys."""
+        """Replay, and send the details of some runs, and the command that last wrote each key.
+
+        `numbers` are the runs' positions in this replay, counted from 0. They are not log indexes.
+        """
         store = self._host.store
         trace = Trace(store, numbers, map(hashable, keys))
         self._play(start, until, Tracer(store, trace))
@@ -206,6 +239,8 @@ class Player(Engine):
         host = self._host
         for _ in self._set_up(RunningDigest(OFF, host.store)).load(path):
             continue
+
+        # `scan` returns the versions of each write handler that this program has.
         functions = Functions(host.worker_map)
         offers = functions.scan()
         rollout = HandlerRollout.of(report, functions.definitions)
@@ -218,12 +253,15 @@ class Player(Engine):
         self.pipe.send_bytes(END)
 
     def answer_plain_bytes(self) -> None:
-        """Send the machine fields that hold raw bytes instead of msgpack."""
+        """Send the names of the machines' fields that hold raw bytes.
+
+        The tool decodes a machine's bytes as msgpack to show them, and must leave these alone.
+        """
         machines = self._host.machines
         self._send([field for kind in machines for field in shape_of(kind).plain_bytes])
 
     def answer_held(self, keys: list[Any]) -> None:
-        """Send the values of these keys."""
+        """Send the value and the deadline of each of these keys."""
         self._send([held_by(self._host.store, hashable(key)) for key in keys])
 
     def _send(self, answer: Any) -> None:
@@ -233,6 +271,7 @@ class Player(Engine):
         """Load a starting point, and apply the log up to entry `until`, a gap or its end.
 
         The applier passes commands through `running_digest`, which lets a `Tracer` observe them.
+        One that is OFF observes nothing. `start` is [a snapshot's path or "", its index].
         """
         applier = self._set_up(running_digest)
         path, index = start
@@ -242,6 +281,8 @@ class Player(Engine):
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
 
+        # Have the applier compare each entry's outcome with the recorded one, and tell us of
+        # repairs. We cannot carry out a repair, because its data are not in the log.
         check = ReplayCheck(self._host.store.outcome, self.history.outcomes(index, until))
         applier.check_with(check)
         repairs: list[int] = []
@@ -276,7 +317,10 @@ class Player(Engine):
         }
 
     def _set_up(self, running_digest: RunningDigest) -> _ReplayApplier:
-        """Build a service that is never started, with a replay applier."""
+        """Empty the data, build the parts of a node without starting them, and return the applier.
+
+        The event loop never runs. We call `applier.record` ourselves to apply each entry.
+        """
         host = self._host
         host.store.clear()
         loop = asyncio.new_event_loop()
@@ -284,7 +328,7 @@ class Player(Engine):
 
         # A node would stop at a handler whose code has changed. Here it must run, and be reported.
         service.shard.versions.accepts_changes = True
-        service.shard.versions.refresh()
+        service.shard.versions.refresh()  # reads the program's tables of handlers
         applier = _ReplayApplier(service, running_digest)
         self._applier = service.shard.applier = applier
         # Make this the engine's serving thread, in which handlers expect to run.

@@ -63,6 +63,7 @@ class ReplayProgram:
         data = os.path.join(self._folder.name, "data")  # the node's own folder is left alone
         os.mkdir(data)
         nid, addr = ("1", "127.0.0.1:5010") if history is None else (history.nid, history.addr)
+        # The flags that give the program's node the id and address of the one that wrote the log.
         identity = ["-i", nid, "-a", addr, "--dir", data]
 
         self._is_ready = False
@@ -243,8 +244,9 @@ def _run_child(words: list[str], identity: list[str], output: str) -> NoReturn:
         os.dup2(1, 2)
         sys.stderr = sys.__stderr__ or sys.stderr  # our caller may have redirected it
 
-        # From here on, starting a node never returns. A web application only defines its node,
-        # and leaves the start to its server, so we do that in the server's place.
+        # A node now gets a `Player` as its engine, so starting it never returns. If the program
+        # does return, it may be a web application, which only defines its node and leaves the
+        # start to its server. We start such a node in the server's place.
         vars(node)["Engine"] = Player
         for found in _run_program(words, identity):
             if isinstance(found, node.RaftNode):
