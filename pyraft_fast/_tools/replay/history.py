@@ -18,7 +18,7 @@ import contextlib
 import os
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, header
@@ -228,14 +228,18 @@ class NodeHistory(History):
         damaged file. Either way, the uncommitted entries before it cannot be trusted.
         """
         self.read_error, sequence = "", self._segments[0].head.sequence
+        # The damage directly before the next segment. `read_error` cannot tell us that, because it
+        # stays set across intact segments until an entry is committed.
+        damage = ""
         for segment in self._segments:
             if segment.head.sequence != sequence:
-                self.read_error = f"log files before {segment.path} are missing or damaged"
-            if self.read_error:
-                self.warnings += {self.read_error}.difference(self.warnings)
+                damage = self.read_error = f"log files before {segment.path} are missing or damaged"
+            if damage:
+                self.warnings += {damage}.difference(self.warnings)
                 yield 0, [(0, b"")]
             sequence = segment.head.sequence + 1
-            yield from self._groups(segment)
+            damage = yield from self._groups(segment)
+            self.read_error = damage or self.read_error
 
         if self._has_lost_end and not self.read_error:
             self.read_error = (
@@ -243,8 +247,10 @@ class NodeHistory(History):
                 "created while a running node was copied"
             )
 
-    def _groups(self, segment: Segment) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
-        """Yield one segment's write groups. Sets `read_error` if it cannot be read to its end."""
+    def _groups(
+        self, segment: Segment
+    ) -> Generator[tuple[int, list[tuple[int, bytes]]], None, str]:
+        """Yield one segment's write groups. Return why it cannot be read to its end, or ""."""
         data = self._newest if segment is self._segments[-1] else self._read(segment)
         size, offset = len(data), segment.begin
         # A segment is created at its full size, filled with zeros. Padding one that was cut off
@@ -259,21 +265,22 @@ class NodeHistory(History):
             offset = group.end
 
         if size < len(data):
-            self.read_error = f"{segment.path} is cut off after {size} of {len(data)} bytes"
-        elif segment is self._segments[-1] and offset < self._synced:
-            self.read_error = (
+            return f"{segment.path} is cut off after {size} of {len(data)} bytes"
+        if segment is self._segments[-1] and offset < self._synced:
+            return (
                 f"{segment.path} is incomplete from offset {offset} on: {lost_tail(self._synced)}. "
                 "That is normal in a copy of a running node; otherwise the file is damaged"
             )
-        elif group is not None:
+        if group is not None:
             # None is the clean end. A broken group is `blank` if it has zeros where data must be,
             # which indicates an interrupted write.
-            self.read_error = (
+            return (
                 f"{segment.path} is incomplete from offset {offset} on, which is normal after a "
                 f"crash or in a copy of a running node: {group.reason}"
                 if group.blank
                 else f"{segment.path} is damaged at offset {offset}: {group.reason}"
             )
+        return ""
 
 
 def _listed(files: Sequence[str]) -> tuple[str, list[str]]:

@@ -174,3 +174,14 @@ def test_files_that_are_none_of_one_node_are_refused(tmp_path: Path) -> None:
     log_in(tmp_path).close()
     with pytest.raises(ConfigError, match="node other"):
         NodeHistory([str(tmp_path)], "other")
+
+
+def test_a_gap_costs_no_entries_at_later_intact_boundaries(tmp_path: Path) -> None:
+    wal = log_in(tmp_path)
+    append(wal, 1, 299)
+    append(wal, 300, 300, commit=300)  # so the entries wait across several files
+    wal.close()
+    paths = [segment.path for segment in find_segments(OS_DISK, str(tmp_path), NID)]
+    assert len(paths) > 3
+    Path(paths[1]).unlink()
+    assert entries(NodeHistory([str(tmp_path)])) == entries(NodeHistory(paths[2:]))
