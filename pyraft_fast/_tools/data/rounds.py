@@ -132,7 +132,7 @@ class Copier:
                 self._target.send(database, ["DEL", key])
                 removed += 1
             elif not _is_elsewhere(answer):
-                # The key is back, or the source cannot say. Keep it, and ask again next round.
+                # The key exists, or the source cannot say. Keep it, and ask again next round.
                 now.record(key, before.checksums[key], before.deadlines.get(key, 0))
                 if isinstance(answer, ReplyError):
                     self._target.refuse(database, key, f"the source answers {answer}")
@@ -190,11 +190,14 @@ class Copier:
         payloads = self._source.ask_all([["DUMP", key] for key in keys])
         target, nbytes = self._target, 0
         for key, end_ms, payload in zip(keys, deadlines, payloads, strict=True):
-            old_checksum, old_end_ms = before.take(key)
             if isinstance(payload, ReplyError) or isinstance(end_ms, ReplyError):
+                # A key that we have copied stays in `before`, so that `_remove_vanished` keeps
+                # track of it. Otherwise we would miss its deletion in a later round.
                 error = payload if isinstance(payload, ReplyError) else end_ms
                 target.refuse(database, key, f"the source answers {error}")
                 continue
+
+            old_checksum, old_end_ms = before.take(key)
             if payload is None or end_ms == GONE:  # deleted or expired since SCAN
                 if old_checksum is not None:
                     # Put it back, so that `_remove_vanished` deletes our copy.

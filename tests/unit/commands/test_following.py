@@ -79,3 +79,23 @@ def test_functions_that_the_user_may_not_read_are_listed(
     finally:
         redis_client.function_flush()
     assert "NOPERM" in target.refusals[0, "(functions)"]
+
+
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_a_key_is_still_followed_after_its_dump_has_failed(
+    source: ImportSource, redis_client: Any, is_deleted: bool
+) -> None:
+    target = LocalTarget()
+    copier = Copier(source, target, lambda done, total: None)
+    source.ask("set", "k", "v")
+    copier.round()
+    redis_client.execute_command("acl", "setuser", "mover", "-dump")
+    assert copier.round().removed == 0
+    assert (0, "k") in target.refusals
+
+    redis_client.execute_command("acl", "setuser", "mover", "+dump")
+    if is_deleted:
+        source.ask("del", "k")
+    copier.round()
+    assert target.run("exists", "k") == (not is_deleted)
+    assert not target.refusals
