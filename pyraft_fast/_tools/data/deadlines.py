@@ -28,6 +28,8 @@ class Deadlines:
 
     def read(self, keys: list[str]) -> list[Any]:
         """Return a deadline, NEVER, GONE or a ReplyError for each key."""
+        if not keys:  # without replies, we cannot tell whether the source has PEXPIRETIME
+            return []
         if self._has_expiretime:
             ends = self._source.ask_all([["PEXPIRETIME", key] for key in keys])
             self._has_expiretime = not all(isinstance(end, ReplyError) for end in ends)

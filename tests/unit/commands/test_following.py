@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._tools.data.deadlines import clock_warning
+from pyraft_fast._tools.data.deadlines import Deadlines, clock_warning
 from pyraft_fast._tools.data.rounds import Copier
 from pyraft_fast._tools.data.source import ImportSource, read_url
 from tests.unit.rdb.local import LocalTarget
@@ -99,3 +99,11 @@ def test_a_key_is_still_followed_after_its_dump_has_failed(
     copier.round()
     assert target.run("exists", "k") == (not is_deleted)
     assert not target.refusals
+
+
+def test_reading_no_deadlines_does_not_turn_pexpiretime_off() -> None:
+    replies = {"PEXPIRETIME": 5000, "PTTL": 1, "TIME": [1, 0]}
+    source: Any = SimpleNamespace(ask_all=lambda commands: [replies[name] for name, *_ in commands])
+    deadlines = Deadlines(source)
+    assert deadlines.read([]) == []
+    assert deadlines.read(["k"]) == [5000]
