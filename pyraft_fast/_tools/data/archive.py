@@ -184,4 +184,5 @@ class ArchiveHistory(History):
             except StorageError as error:
                 # Carry on, since an overlapping file may have the same entries.
                 self.read_error = str(error)
-                self.warnings.append(self.read_error)
+                if self.read_error not in self.warnings:  # a restore reads the log several times
+                    self.warnings.append(self.read_error)

@@ -661,3 +661,15 @@ def test_a_node_exports_committed_entries_and_keeps_them_for_a_while(cluster: An
     assert cluster.export.keep_from(9) == 5
     cluster.now += KEEP_SECONDS
     assert cluster.export.keep_from(9) == 9
+
+
+def test_clocks_that_were_set_back_after_the_newest_snapshot_are_noticed(tmp_path: Path) -> None:
+    slow = Agreement(5, {}, -100_000, 20).encode()
+    add_backup(tmp_path, 10)
+    add_entries(tmp_path, 11, 19)
+    add_entries(tmp_path, 20, 20, entry(20, (SYSTEM_TARGET, [AGREE, 0, slow])))
+    assert moment(tmp_path, second=15) == (10, 14)
+    add_entries(tmp_path, 21, 130)
+    with pytest.raises(StorageError, match="--before-index 15 or --before-index 115"):
+        moment(tmp_path, second=15)
+    assert moment(tmp_path, second=25) == (10, 124)
