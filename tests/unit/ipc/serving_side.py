@@ -230,7 +230,7 @@ class Server(Shard):
             begin=idle,
             all_touched=idle,
             is_busy=False,
-            add=idle,
+            batch_arrived=idle,
             resend=idle,
             removed=0,
             resume=idle,
