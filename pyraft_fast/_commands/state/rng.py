@@ -53,12 +53,15 @@ class SeededRandom(random.Random):
 
         They are mixed in one after the other. Packed into one integer, they would overlap once
         either had outgrown its bits, and two commands would draw the same ids.
+
+        No replay below level 10 uses this method. So it need not draw what older releases do, and
+        takes zeros for a missing seed, where `start` falls back to their generator.
         """
         self.start(seed or _NO_SEED, major)
         self._source.branch(minor)
 
     def seed(self, a: object = None, version: int = 2) -> None:
-        """Start over from a number, text or bytes. With None, the numbers simply go on."""
+        """Start over from an int. With a cluster seed, text counts too, and None does nothing."""
         if isinstance(a, int):
             self._source.state = a & _MASK
         elif not self._has_cluster_seed:
