@@ -105,7 +105,8 @@ class BoundCommand(Signature):
         if self.find_inner is None or not is_wrapped(words):
             return self.stats
         inner = self.find_inner(inner_name(words))
-        # An unknown name or a read is no valid content, and counts against RAFT.ONCE itself.
+        # An unknown name or a read cannot be wrapped, and counts against RAFT.ONCE itself. A
+        # stand-in with a `refusal` has no `write` flag, even if it stands for a write.
         if inner is None or not (inner.whole.write or inner.refusal is not None):
             return self.stats
         return inner.whole.stats
@@ -162,7 +163,9 @@ class BoundCommand(Signature):
         if self.spec.source is Source.HANDLER and self.name not in self.failures:
             logger.error("the check before handler %r failed", self.name, exc_info=error)
             self.failures[self.name] = 1
-        else:  # a machine's check is the write itself, which raises again for its caller
+        else:
+            # This also takes built-in checks, and a handler's repeated failures. A machine's check
+            # is the write itself, so its exception is counted like any other of that write.
             self.failure(error)
 
 

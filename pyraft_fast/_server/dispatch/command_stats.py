@@ -2,7 +2,8 @@
 
 Reading the clock is expensive next to a short handler. So we time a command's first 64 runs
 exactly, and then every 64th, with a weight of 64. Other runs use the kernel's coarse clock, which
-is good to a few milliseconds. If SLOWLOG's or LATENCY's threshold is lower, every run is timed.
+advances in steps of up to 10 ms. If SLOWLOG's or LATENCY's threshold is below 10 ms, that clock
+could miss a slow run, so every run is timed exactly.
 
 A run that the coarse clock shows to be long is always recorded, and stands only for itself.
 Otherwise the sum for a command of 0.2 s would stand still for 63 runs, and then jump by 12.8 s.
@@ -153,7 +154,7 @@ class Stopwatch:
         """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now
-        is_long = took > TICK_NS  # a single tick can fall into the shortest run
+        is_long = took > TICK_NS  # even the shortest run may see the clock advance one step
 
         if began:
             took = monotonic_ns() - began

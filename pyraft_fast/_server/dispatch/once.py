@@ -38,6 +38,8 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
     def unwrap(words: Words) -> tuple[BoundCommand | None, Words]:
         """Return the inner command, or None if unknown, and its words. Raises for a non-write."""
         command = dispatch_table.find_at(target, inner_name(words))
+        # A stand-in with a `refusal` has no `write` flag. We let it pass, so that the gate answers
+        # with that refusal, such as TRYAGAIN, and does not call it a non-write.
         if (
             command is not None
             and command.name != ONCE
@@ -92,7 +94,8 @@ def wrap_once(dispatch_table: CommandFinder, whole: BoundCommand, store: Store) 
         """Add a hash of the write, which tells a retry from another write with the same number."""
         store.databases.once.add_hash(words)
 
-    # `whole` runs the calls that cannot block.
+    # `whole` runs the calls that cannot block. The gate uses its `unwrap` to judge the inner write,
+    # and then calls its `prepare`.
     whole.estimate_reply = estimate_reply
     whole.estimate_least = whole.least
     whole.unwrap = unwrap

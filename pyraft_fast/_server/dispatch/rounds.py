@@ -43,7 +43,7 @@ class ReadGroup:
         """Wake the requesters, so that they run these reads."""
         self.confirmed = True
         for requester in self.requesters:
-            if requester.reads.size:
+            if requester.reads.size:  # a later write may have pulled its reads into a batch
                 requester.wake(senders_to_flush)
         self.requesters.clear()
 

@@ -20,6 +20,7 @@ Specs
     follows_select      it works in its client's database, rather than in database 0
     in_callers_database a handler's author has asked for that (True), or has not said (None)
     idle, weigh         the functions that become a command's `noop` and `estimate_reply`
+    applied             if set, the log runs this in place of `function`
 
 A *data handler* is a program's read or write. With several groups, it is *confined*: it may use
 only keys in the slot of its arguments. The `confined_for_...` functions adapt its spec to that. A
@@ -207,7 +208,11 @@ class DispatchTable:
         return command or self._resolve(target, name)
 
     def _resolve(self, target: int, name: str) -> BoundCommand | None:
-        """Build and cache the command for new calls. Refusals are not cached."""
+        """Build and cache the command for new calls.
+
+        Refusals are not cached. Some depend on the other nodes' reports, and so can end without any
+        change that would clear the caches.
+        """
         version = self.version
         worker = worker_of(target)
         spec = self._spec(worker, name)
@@ -306,7 +311,8 @@ class DispatchTable:
         # Are its arguments valid, and do all nodes understand them?
         command.prepare = spec.prepare
         # Some options need a higher level than their command. At LEVEL, the newest, all are
-        # allowed.
+        # allowed. This overwrites no check: only machines' writes have a `prepare`, and only
+        # built-in commands a `level_for`.
         if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
             command.prepare = partial(self._need_level, spec.name, spec.level_for)
             command.prepare_if = spec.level_for
@@ -324,6 +330,7 @@ class DispatchTable:
         """Look up a command from the log. Returns None if this node lacks it."""
         if not isinstance(name, str):
             return None
+        # For target 0, the applier looks into `logged` itself before it calls this.
         if target and (known := self._logged_by_target.get((target, name))) is not None:
             return known
 
@@ -479,6 +486,8 @@ class DispatchTable:
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function
+        # With a name, the guard records the read as the running handler, which warnings and time
+        # limits refer to. A machine's read is not a handler, and gets none.
         name = spec.name if spec.source is Source.HANDLER else None
         if database_of(target):
             selected = store.databases.at(target)
@@ -505,7 +514,10 @@ class DispatchTable:
         return writing(function, store, spec.name)
 
     def _checked(self, name: str, spec: CommandSpec, run: Handler) -> Handler:
-        """Wrap `run` to record its outcome, unless the command is built in and runs no script."""
+        """Wrap `run` to record its outcome, which shows whether all nodes have run it alike.
+
+        Built-in commands are trusted to be deterministic, except for those that run users' scripts.
+        """
         outcome = self._host.store.outcome
         if not outcome.is_on or (spec.source is Source.BUILT_IN and spec.group != "scripting"):
             return run

@@ -107,7 +107,8 @@ class ReadQueue:
         self.linearizable = Rounds(LINEARIZABLE, self._begin)
         self.lease = Rounds(LEASE, self._begin)
 
-        # Reads without a round join these groups, which also count all reads of their level.
+        # Reads without a round join these groups. For statistics, `_fulfil` adds the other reads to
+        # their counts.
         self._at_once = {level: read_group(level, True) for level in LEVELS}
         self.strict = self._make_level(ReadLevel(LINEARIZABLE), None)
         self.leased = self._make_level(ReadLevel(LEASE), self.is_leased)
@@ -253,11 +254,13 @@ class ReadQueue:
             self._loop.call_later(RETRY_SECONDS, self._retry, context)
 
     def _retry(self, context: int) -> None:
+        # While we do not serve, the group stays in `_asked` for `ask_again` or the sweep.
         if self.serving and context in self._asked:
             self._ask(self._asked.pop(context))
 
     def entry_applied(self, index: int, time_ms: int) -> None:
         """The data are those of entry `index`, which is stamped `time_ms`."""
+        # Unlike `_advance_clock`, this takes no `lock`: the loop holds it while it applies entries.
         if time_ms > self.clock_ms:
             self.clock_ms = time_ms
         if self.behind:
@@ -276,6 +279,7 @@ class ReadQueue:
         """
         self._advance_clock(group.clock_ms)
         self.fresh_ns = max(self.fresh_ns, group.asked_ns)
+        # A read with a maximum age that has needed a round counts as linearizable.
         counted = self.leased if group.level is LEASE else self.strict
         counted.at_once.count += group.count
         group.confirm(self._senders_to_flush)

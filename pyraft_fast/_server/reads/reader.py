@@ -71,7 +71,9 @@ class Reader:
         self.proposer = proposer
         self.read_queue = read_queue
         self.stopwatch = stopwatch
-        self.holder = holder  # in digest mode `all`, it keeps answers until a majority agrees
+        # In digest mode `all`, connections and calls leave their answers with the holder until a
+        # majority has the same digest. The reader itself does not use it.
+        self.holder = holder
         self.postponed: list[Requester] = []  # their reads run when the data are complete
         self.reading = False  # read handlers are running
         self.alone = False  # an admin command is running, and may send commands of its own
@@ -194,6 +196,7 @@ class Reader:
                 group, command, words = reads.at(0)
                 if not group.confirmed:
                     break
+                # A read that has failed already needs no data, so it does not wait for the load.
                 if group.error is None and self.gate.loading:
                     self.postponed.append(requester)
                     break
@@ -238,7 +241,11 @@ class Reader:
     # Writes that change nothing
 
     def is_noop(self, requester: Requester, command: BoundCommand, words: Words) -> bool:
-        """Guess whether a write is a no-op. One that follows a write in the open batch never is."""
+        """Guess whether a write is a no-op.
+
+        If its requester is in the open batch already, we say no. Joining that batch then costs no
+        further round trip, and keeps the commands in order.
+        """
         if len(words) < command.noop_least or requester.batch_serial == self.proposer.serial:
             return False
         if command.noop is None or (command.noop_if is not None and not command.noop_if(words)):
@@ -294,6 +301,7 @@ class Reader:
         if value is None:
             value = self._try_noop(command, words)
             if value is NotImplemented:
+                # The gate has admitted this write before its round, but may have closed since.
                 if self.gate.closed is None:
                     self.proposer.propose_queued(requester)
                     return False

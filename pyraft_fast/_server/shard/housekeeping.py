@@ -105,7 +105,8 @@ class Housekeeping:
         self._swept_index = parts.applier.index
 
         # Answers that arrived while the loop was held up may not have been read yet. So requests
-        # and held replies are judged by the time before that, or they would time out needlessly.
+        # and held replies are judged by the time before the delay. Writes and reads can use `now`,
+        # since their limits were restarted above, unless this node is not serving anyway.
         polled_at = self.sweep_soon.asked_at if was_held_up else now
         parts.takeover.sweep()
         grace_seconds = self._settings.failover_wait_seconds  # the user's addition to all limits
@@ -115,7 +116,8 @@ class Housekeeping:
         parts.reader.sweep(now)
         parts.turn.flush_replies()
 
-        # The monitor's sweep returns whether replies still wait for a majority's digests.
+        # The monitor's sweep returns whether replies still wait for a majority's digests. During a
+        # load we go on sweeping too, so that the reader can refuse the reads that it postpones.
         held = parts.monitor.sweep(polled_at - grace_seconds) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.sweep_soon()

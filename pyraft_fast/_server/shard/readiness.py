@@ -15,8 +15,7 @@ In a status, `last` is the end of this node's log, `stable` the last entry on it
 its commit index. `wal.groups` counts the finished writes to the log file.
 
 Each second, `status_requested` is called when consensus is asked, and `second_passed` when it
-answers. If it hangs, only the first is called, which is how we notice. A note to the node "" goes
-to all other nodes.
+answers. If it hangs, only the first is called, which is how we notice.
 """
 
 from __future__ import annotations
@@ -72,7 +71,9 @@ class Readiness:
         # From the status of a second ago
         self._stable_index = 0  # the last entry on disk
         self._commit_index = 0
-        self._writing_after = -1  # the number of finished writes to the log, if one was pending
+        # This is `wal.groups` if a write to the log was under way, and otherwise -1. The same count
+        # a second later means that this write has still not finished.
+        self._writing_after = -1
 
         # For how long each kind of trouble has lasted
         self._unanswered_seconds = 0  # consensus has sent no status
@@ -105,8 +106,9 @@ class Readiness:
     def own_reason(self) -> str:
         """Like `why_not`, without the case that the whole cluster commits nothing.
 
-        Other nodes hear only of these reasons. If one member's fault made all nodes report that
-        they are not ready, none could replace it.
+        Other nodes hear only of these reasons. A leader does not hand over to a node that reports
+        that it is not ready. If a faulty leader commits nothing, and all nodes reported that, it
+        could hand over to none of them.
         """
         if self._gate.closed is not None:
             return str(self._gate.closed)
@@ -121,10 +123,13 @@ class Readiness:
             return "the node has not joined its cluster yet"
         if not self._roles.current.serving:
             return "no leader is known or reachable"
+        # A log whose level is below LEVEL_MIN takes no writes. Only a node that has caught up can
+        # tell, since a later entry may raise the level.
         if self._availability.is_current and (too_old := self._versions.why_too_old()):
             return too_old
         if not (self._availability.is_current and self._is_confirmed and self._proposer.serving):
             return "the node is checking that it is up to date"
+        # Some reads have to wait while a background job builds the index that they use.
         if indexing := self._host.store.background_jobs.why_not_ready():
             return indexing
 
@@ -175,7 +180,11 @@ class Readiness:
 
     @property
     def _takes_writes(self) -> bool:
-        """Whether this node would take writes as the leader. Only its own memory counts here."""
+        """Whether this node would take writes as the leader.
+
+        We check our own memory rather than the gate, which also refuses writes while the current
+        leader is full.
+        """
         is_paused = self._gate.paused_until > self._gate.clock()
         # If our machines' classes do not fit the stored data, the program's tasks that run on the
         # leader would fail here.
@@ -183,7 +192,7 @@ class Readiness:
         return not (self._memory.fill.is_over or self._is_disk_full or is_paused or is_misfit)
 
     def progress(self) -> str:
-        """Describe how far a replay has come."""
+        """Explain why `is_replaying` is true: name the obstacle, or say how far the node is."""
         if self._receiving:
             return f"the node is {self._receiving}"
         if self._monitor.is_undecided:
@@ -329,6 +338,7 @@ class Readiness:
             return
         if (is_ready, self._takes_writes) != self._reported:
             self._reported = is_ready, self._takes_writes
+            # The recipient "" stands for all other nodes.
             self._link.send_note(
                 "", Candidacy(self._takes_writes, self._settings.priority).encode()
             )

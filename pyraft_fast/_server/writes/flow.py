@@ -118,6 +118,8 @@ class FlowControl:
         if number != self._timed_number:
             return
         self._timed_number = 0
+        # The statistics count from sending, by the exact clock. The round trip counts from the
+        # batch's `born`, so it has to use the loop's clock.
         self.commits.add(monotonic_ns() - self._timed_sent_ns, 1)
         seconds = max(self._time() - self._timed_born, 0.0)  # the loop's clock is coarse
         quickest = self._round_trip_seconds if self._has_round_trip else ROUND_TRIP_SECONDS_MAX

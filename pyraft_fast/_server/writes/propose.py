@@ -124,7 +124,8 @@ class Proposer:
         self._next_number = thresholds.first_batch_number
         self._resent_after = -1  # the last applied number when all was sent again for a gap
         self.serving = False  # a leader is known, and this node could answer what it sends
-        # Returns the reason for not sending although a leader is known, or "", as `str()` does.
+        # This returns a reason if writes are held back because the log's level is below LEVEL_MIN,
+        # and otherwise "". `Availability` sets it. The default, `str()`, always gives "".
         self.why_held: Callable[[], str] = str
 
         # A batch is open, then unsent, and then sent. `serial` counts the open ones.
@@ -296,7 +297,7 @@ class Proposer:
         self._grown_to(batch, nbytes)
 
     def write_ahead(self, words: Words, target: int) -> None:
-        """Queue a write ahead of all unsent ones. Its answer is dropped."""
+        """Queue a system command, such as a new agreement, before all unsent writes. No reply."""
         batch = OpenBatch(self._time())
         requester = Requester()
         batch.nbytes = batch.commands.add(words, target)
@@ -331,7 +332,7 @@ class Proposer:
                 # The write would pull the reads before it into the batch, so they must fit.
                 if requester.queued_count > self.piggybacks_left(requester):
                     break  # retried once the client has read the earlier answers
-                batch = self.open
+                batch = self.open  # noted first, because `write` closes a batch that it fills
                 try:
                     self.write(requester, words, command.target)
                     self._inherit_deadline(batch, requester, group)
@@ -412,11 +413,11 @@ class Proposer:
         """Add this turn's commands to the last sent batch, if consensus has not taken it yet."""
         count = len(batch.commands)
         if (
-            sent.ops is None
+            sent.ops is None  # it has timed out, so nobody would get a reply
             or not count  # only reads
-            or batch.needs_leader()
-            or self._unsent.size
-            or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
+            or batch.needs_leader()  # appending would bypass the leader's pipeline
+            or self._unsent.size  # those batches must not be overtaken
+            or batch.born + ANSWER_SECONDS < sent.deadline  # `batch` is due before `sent`
             or not self._has_space(batch)
             or sent.count + count > bounds.batch_commands_max
         ):
@@ -573,7 +574,10 @@ class Proposer:
     # Writes from other threads
 
     def delegate(self) -> None:
-        """Let another thread send the next batch, if none is pending and the last had one write."""
+        """Let another thread send the next batch, if none is pending and the last had one write.
+
+        That write must not have needed the leader's pipeline, which `send_direct` cannot reach.
+        """
         is_ready = self.serving and self._shortcut is not None and not self._turn_scheduled
         if is_ready and self._was_lone and not self.is_delegated and self.idle:
             self.is_delegated = True
@@ -588,6 +592,8 @@ class Proposer:
         """Send a write from any thread, and end the delegation. False: it was not sent.
 
         `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
+        The write must be for target 0, and memory must not be full, since no MEMORY_IS_FULL command
+        is added here.
         """
         commands = Batch()
         add_command(commands, words, 0)
@@ -629,6 +635,8 @@ class Proposer:
         self.flow.note_applied(batch.number)
         self._has_progressed = True
         self._has_timed_out = False
+        # There may be room for waiting writes now. The window grows only if there are any, since
+        # otherwise it has held nothing back.
         if self._unsent.size or self.flow.is_full or self.open.ops:
             self.flow.widen(batch.nbytes)
             self._schedule()
@@ -704,7 +712,7 @@ class Proposer:
         """
         has_progressed = self._has_progressed
         self._has_progressed = False
-        if self.is_delegated:
+        if self.is_delegated:  # nothing is pending, and another thread may be adding to `_sent`
             return
         if has_progressed:
             self.restart_timeouts()

@@ -57,7 +57,7 @@ class Sessions:
             return DUPLICATE if batch <= last else GAP
 
         if known is None or start > known.start:
-            # That number is 1, except in tests.
+            # A session must begin with its first batch, whose number is 1 except in tests.
             if batch == thresholds.first_batch_number:
                 self._known[incarnation] = _Session(start, batch)
                 return FRESH
