@@ -3,8 +3,9 @@
 `loop.create_server` would accept one client per turn, and drop waiting clients when the process
 runs out of descriptors. Here they stay in the listener's queue until others have left.
 
-Clients never get the last few descriptors. The kernel hands out the lowest free number, so a high
-one shows that all below it are taken, whether by clients, TLS handshakes or the program.
+To make that rare, a client that would take one of the last few descriptors is refused with an
+error. The kernel hands out the lowest free number, so a high one shows that all below it are taken,
+whether by clients, TLS handshakes or the program.
 """
 
 from __future__ import annotations

@@ -80,8 +80,8 @@ class BufferLimits:
 
     def enforce(self, clients: Iterable[Client]) -> None:
         """Disconnect the clients that exceed their limits. Call it every second."""
-        # A connection checks its limits when it writes to a slow client, which is enough for the
-        # defaults. Only configured limits are worth this scan of all clients.
+        # A connection checks its limits when it writes to a slow client. Only a soft limit can be
+        # exceeded without a write, by the passing of time, and the defaults have none.
         if self.output == DEFAULTS:
             return
         behind = {client.id: client for client in clients if client.unsent_bytes()}

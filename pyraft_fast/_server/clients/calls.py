@@ -221,7 +221,8 @@ class CallQueue:
             self._backlog_bytes -= _size_of(call.words)
             self._admit(call, self._command_of(call))
 
-            # In an outage, the time in the backlog counts toward the write's timeout.
+            # In an outage, the time in the backlog counts toward the write's timeout. Unlike
+            # `held`, the backlog has only writes, so the rounds of reads keep their deadlines.
             if self.reader.proposer.is_stuck():
                 self.reader.proposer.backdate(self._throttled_at)
         self._throttled_at = self._loop.time()
@@ -243,7 +244,8 @@ class CallQueue:
         """Propose a write from the caller's own thread, which saves waking the serving thread.
 
         On any obstacle it returns False, and `submit` has to decide. That includes all cases in
-        which the gate would look at the data or run the program's validators.
+        which the gate would look at the data or run the program's validators. The caller
+        must make sure that the call's target is 0, and that no earlier call is on its way here.
         """
         reader = self.reader
         words = call.words
@@ -273,7 +275,7 @@ class CallQueue:
             is_sent = reader.proposer.send_direct(call, words, now)
             command.stats.calls += is_sent
         except CommandError:
-            pass
+            pass  # an argument cannot be logged; `submit` will report that
         finally:
             if not is_sent:
                 call.calls = None
@@ -331,18 +333,23 @@ class CallQueue:
         elif not (command.write or command.read):
             call.finish(handed_out(self.reader.run_alone(call, command, words)))
         elif self.count >= CALLS_MAX or (command.write and self.reader.proposer.flow.is_full):
+            # A write normally awaits room in the backlog. It meets a full proposer here if it comes
+            # from `held`, or has skipped the backlog in an outage.
             call.finish(too_many_calls())
         else:
             added_bytes = self.reader.proposer.added_bytes
             self._queue(call, command)
-            if command.write and call.calls is not None:
+            if command.write and call.calls is not None:  # unless `_queue` has finished it
                 call.is_in_window = True
                 self._writes_waiting += 1
                 self._window.add(command, self.reader.proposer.added_bytes - added_bytes)
         return True
 
     def resume(self, call: Call, command: BoundCommand) -> None:
-        """Run a read or write on behalf of a command that was admitted before."""
+        """Run a read or write on behalf of a command that was admitted before.
+
+        The call skips the backlog and is never held. During a load, it gets LOADING at once.
+        """
         verdict = self.reader.gate.admit(self._resuming, command, call.words)
         if verdict is None:
             self._queue(call, command)

@@ -24,7 +24,7 @@ class InputBuffer:
         self.parser = parser
         self.has_more = False  # the parser may hold more commands
         self.held: list[list[str]] = []  # parsed, and waiting for their dispatch
-        self.is_held = False  # the gate told the next command to wait
+        self.is_held = False  # the next command waits for the gate, or EXEC for a full proposer
         self.unanswered_bytes = 0  # received since all commands were last answered
         self.discard_bytes = 0  # the rest of an oversized argument, to receive before closing
         self.is_reading = True  # from the socket
@@ -99,6 +99,7 @@ class ClientInfo:
         self.seen = self.born = 0.0  # when it was last active, and when it connected
         self.is_evictable = True  # by `maxmemory-clients`
         self.sent_bytes = 0  # all output so far, including any that is still buffered
-        # How much of that had left our buffer at the last check, and when that number last grew. It
-        # tells a slow reader from an idle one, and is -1 while no output is waiting.
+        # `read_bytes` is how much of that output had left our buffer at the last check, or -1 if
+        # none was waiting. `read_at` is when it last grew, which tells a slow reader from an idle
+        # one.
         self.read_bytes, self.read_at = -1, 0.0

@@ -173,7 +173,9 @@ class Connection(Requester):
 
         if self.parked is not None:
             self.parked.leave(None)
-        # Nobody needs the queued reads now. But a no-op among them may still change something.
+        # Nobody needs the queued reads now. But a no-op among them is a write, which must take
+        # effect if our guess was wrong. `proceed` will no longer check that, so we propose them
+        # all. Their timeout begins at `counts_from`.
         for group, command, words in self.withdraw_reads():
             if command.write:
                 self.queue_read(group, command, words)
@@ -204,6 +206,7 @@ class Connection(Requester):
         Anybody may send RAFT.LINK, even before AUTH. So the client must also have proven the
         cluster's secret, or be logged in without restrictions, as links are if there is no secret.
         """
+        # Without groups, the router has no commands, and RAFT.LINK is refused.
         if self.last_command != "raft.link" or not self.front.dispatch_table.router.commands:
             return False
         caller = self.caller
@@ -309,7 +312,7 @@ class Connection(Requester):
             self.block()
             if isinstance(value, ParkedReply):
                 self.parked = value
-                value.expect_connection()
+                value.expect_connection()  # its strings need not be decoded for Python
                 if self._expects_single_server():
                     value.outlast_outages()  # wait on, instead of failing with CLUSTERDOWN
             call_soon = self.front.loop.call_soon_threadsafe
@@ -327,7 +330,7 @@ class Connection(Requester):
 
         full = self.front.proposer.flow.is_full
         if full:
-            self.front.held[self] = None
+            self.front.held[self] = None  # `front.resume` wakes us when there is room
         want = not (
             self.input.has_commands()
             or self.blocked
@@ -335,7 +338,7 @@ class Connection(Requester):
             or full
             or (self.waiting > 0 and self.input.unanswered_bytes > bounds.unanswered_bytes_max)
         )
-        # A client that has not logged in may not pile up input in this way.
+        # Only a client that has logged in may pile up input without reading its answers.
         if self.parked is not None or (self.writing_paused and self.caller.is_authenticated):
             want = True
 
@@ -415,6 +418,7 @@ class Connection(Requester):
             return
         if self.reads.size and not self.writing_paused:
             self.front.reader.run_reads(self)
+        # The dispatcher flushes too, when it has finished.
         if (self.input.has_commands() or not self.input.is_reading) and self._dispatch is not None:
             self._dispatch()
         else:
@@ -459,7 +463,9 @@ class Connection(Requester):
     def _send_at_once(self, transport: Transport) -> bool:
         """Write `out` straight to the socket, which saves the transport's overhead.
 
-        Returns whether all of it has left. Errors are left for the transport to find.
+        Returns whether all of it has left. Errors are left for the transport to find. A closing
+        connection needs `_send`, which joins its last answer to the FIN. So does all output in
+        digest mode `all`, since only `_send` offers it to the holder.
         """
         if (
             self._fd < 0
@@ -472,7 +478,7 @@ class Connection(Requester):
             return False
 
         self._may_be_queued = False
-        sent = send_some(self._fd, self.out)
+        sent = send_some(self._fd, self.out)  # this removes the sent bytes from `out`
         self.front.stats.bytes_out += sent
         self.info.sent_bytes += sent
         return not self.out
@@ -559,6 +565,7 @@ class Connection(Requester):
         elif isinstance(value, Exception) and self._is_outage(value) and self.front.is_away():
             value = Loading(str(value))
 
+        # Raw replies ignore `mute`. So the NO_REPLY of CLIENT REPLY SKIP does not use up the skip.
         if type(value) is RawReply:
             self.out += value.data
             return
@@ -652,7 +659,8 @@ class Connection(Requester):
 
     def unblock(self, value: object, source: object) -> None:
         """Answer the blocking command and resume."""
-        # In an outage, close without a reply: the client's library knows how to reconnect.
+        # If an outage ends a parked command, close without a reply; see "Outages" above. A lost
+        # connection also says all that UNCERTAIN would, in a way that every library knows.
         is_lost = isinstance(value, Uncertain) and self._expects_single_server()
         if self.parked is not None and (is_lost or self._is_outage(value)):
             self.mute = REPLY_OFF
@@ -689,6 +697,8 @@ class Fanout(Requester):
 
     def broadcast(self, listeners: dict[Connection, None], message: PubSubMessage) -> None:
         """Add a message. Those for other listeners are flushed first, which keeps the order."""
+        # Each channel has one such dict. `store.channels` calls `flush` before any client joins or
+        # leaves, so the same dict means the same recipients.
         if listeners is not self.listeners:
             self.flush()
             for listener in listeners:

@@ -84,8 +84,9 @@ Words = list[str]
     harmless=True,
 )
 def hello(connection: Connection, words: Words) -> object:
-    """If any option is refused, none takes effect."""
+    """Answer HELLO. If any of its options is refused, none takes effect."""
     permissions = connection.permissions
+    # This form is our own. It has no password, and so does not need `identify`.
     if len(words) == 3 and words[2].upper() == "IDENTITY":
         return Map({**_greet(connection, words[:2]), **_identity(connection)})
     # After a wrong password, `identify` catches up with the log and tries once more.
@@ -162,6 +163,7 @@ def acl(connection: Connection, words: Words) -> object:
     if len(words) == 2 and words[1].lower() == "whoami":
         return connection.caller.user.name
     front = connection.front
+    # `find_at` ignores connection commands, so this is the node's ACL. `run_alone` sends its reply.
     command = front.dispatch_table.find_at(0, "acl")
     if command is not None:
         connection.run_alone(command, words)
@@ -207,7 +209,7 @@ def reset(connection: Connection, words: Words) -> Status:
     connection.front.monitors.pop(connection, None)
     _read_at(connection, connection.front.read_queue.default)
     connection.enter(0)
-    connection.permissions.begin(connection)
+    connection.permissions.begin(connection)  # back to the default user
     return Status("RESET")
 
 
@@ -218,7 +220,7 @@ def select(connection: Connection, words: Words) -> Status:
     front = connection.front
     try:
         if words[1] != "0" and (refusal := front.gate.unavailable()) is not None:
-            raise refusal  # the number of databases is not known yet
+            raise refusal  # the number of databases is part of the data, but 0 always exists
         connection.enter(front.dispatch_table.select(words[1]))
     except RaftException:
         # Pipelined commands behind this one must not run in database 0 by mistake.

@@ -87,7 +87,8 @@ class DirectReads:
         """
         queue = self._queue
         level: ReadMode = queue.default if wanted is None else queue.level(wanted)
-        # A level without `is_current` always needs a round.
+        # A level without `is_current` always needs a round. The locks are reentrant, so it takes
+        # `thread` to keep a signal handler from starting a direct read inside another.
         if level.is_current is None or not self._is_possible or self.thread:
             return None
         read = self._find(words[0])
@@ -174,6 +175,7 @@ class DirectReads:
             return False
 
         gate = self._gate
+        # With groups, the check of the read's slot needs the serving thread.
         if gate.router is not None or gate.admit(self._caller, read.command, words) is not None:
             return False
         try:

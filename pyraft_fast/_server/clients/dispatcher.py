@@ -11,10 +11,10 @@ for earlier ones, or the node is overloaded. The `Connection` gets the answers.
     any other           runs here: `at_once`, or alone when all earlier ones are answered
 
 If a command has to wait, for any reason, the rest of its chunk goes back into the list
-`input.held`. The flag `input.is_held` says that the reason is the gate or a full proposer, in which
-case the front retries later. `input.has_more` says that the parser may have further commands. The
-parser first returns all valid commands, keeps an error in `failure`, and raises it on the next
-request.
+`input.held`. The flag `input.is_held` says that the reason is the gate or, for EXEC, a full
+proposer. The front then retries later. `input.has_more` says that the parser may have further
+commands. The parser first returns all valid commands, keeps an error in `failure`, and raises it on
+the next request.
 
 `client.answered` counts the replies that were delivered, and `client.waiting` those still due.
 `client.writing_paused` is set while too much output is unread. A `group` here is a `ReadGroup`.
@@ -157,7 +157,8 @@ class Dispatcher:
             except ProtocolError as error:
                 self._refuse_input(error)
 
-        # A client that has sent EXEC is not waiting for OK and QUEUED, so do not wake it for them.
+        # A client that has sent EXEC is not waiting for OK and QUEUED, so they can leave with
+        # EXEC's reply. Output from before this call may have answers that it does wait for.
         if client.answered < self._exec_answer and not had_output:
             client.flush_with_next_answer()
         else:
@@ -167,7 +168,8 @@ class Dispatcher:
         """Answer invalid input, and close the connection.
 
         Clients read only once they have sent the whole command. So an argument that is too large
-        is discarded first, or they would see a broken connection instead of the error.
+        is discarded first, or they would see a broken connection instead of the error. We do
+        that only up to the limit on input. `refused_bytes` is its size, or 0 for other errors.
         """
         client = self.connection
         size = self.input.parser.refused_bytes
@@ -229,7 +231,8 @@ class Dispatcher:
                 if client.waiting or client.writing_paused:
                     return  # earlier answers have to arrive, or be read, first
             elif not self.input.has_more and self.input.parser.failure is None:
-                # All input is dispatched. A stopping node closes before more can arrive.
+                # All input is dispatched. A stopping node closes before more can arrive, unless a
+                # command has partly arrived, or reading is paused and the socket may hold some.
                 if (
                     self._front.is_parting
                     and self.input.is_reading
@@ -275,6 +278,7 @@ class Dispatcher:
                 if verdict is WAIT:
                     client.hold()
                     break
+                # As in Redis, MULTI queues some commands with too many arguments, to fail at EXEC.
                 if not transactions.is_checked_at_exec(client, command, words):
                     self._refuse(command, words, verdict)
                     taken += 1
@@ -305,7 +309,7 @@ class Dispatcher:
                 group = self._read(command, words, group)
             elif (
                 command.noop is not None
-                and len(words) >= command.noop_least
+                and len(words) >= command.noop_least  # a call with fewer words is never a no-op
                 and reader.is_noop(client, command, words)
             ):
                 command.stats.calls += 1
@@ -402,6 +406,7 @@ class Dispatcher:
             return []
 
     def _command_of_call(self, name: str) -> Any:
+        """Wrap `_find` for use as a callback, since it is a C function when compiled."""
         return self._find(name)
 
     def _refuse(self, command: BoundCommand | None, words: list[str], error: RaftException) -> None:
@@ -435,7 +440,8 @@ class Dispatcher:
 
         # After RPUSH has woken a blocked client, LLEN must not count the element that this client
         # gets. `promised` has the keys with such a pop in flight, and `follow` puts the read behind
-        # it.
+        # the pop. A packed call is exempt, as its words are a machine's arguments and not keys. So
+        # is a local read, which must not wait for other nodes.
         if front.promised and not (
             client.is_packed
             or front.promised.keys().isdisjoint(words)

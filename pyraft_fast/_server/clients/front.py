@@ -175,6 +175,7 @@ class Front:
     def halt(self, reason: str) -> None:
         """Drop all unsent answers and abort all connections, because our data may be wrong."""
         error = Uncertain(f"{reason}; the command may have been executed")
+        # Python calls and transactions that have an unsent answer are in `senders_to_flush`.
         senders: list[Requester | Client | WorkerClient] = [
             *self.proposer.senders_to_flush,
             *self.clients.values(),

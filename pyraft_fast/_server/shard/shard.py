@@ -9,17 +9,8 @@ entry is in `turn`. Clients belong to the `ShardOwner`.
     an entry    the ring ─► turn ─► applier ─► the data, and the sender's answer
     a read      read_queue, until the data are current ─► reader
 
-The other parts keep that safe:
-
-    versions, stall         agree on what commands mean; stop before an entry that we cannot run
-    monitor, outcomes       compare digests with other nodes and with earlier runs
-    repair                  replaces data that differ
-    saving, loader          write and load snapshots
-    roles, availability     know who leads, and whether commands may be taken now
-    clocks, expiry, memory  keep the log's time; propose the removal of expired and evicted keys
-    watchdog, supervisor    interrupt a machine's call that runs too long
-    takeover                replaces a leader whose serving process hangs
-    events                  calls the program's `on_leader` etc.; lists events for the status page
+The package's overview lists most other parts. Besides those, `repair` replaces data that differ,
+`watchdog` interrupts a call that runs too long, and `events` calls the program's `on_leader` etc.
 
 `availability` derives its decisions from the other parts, so it must be told after they have
 changed. `update_loading` decides again whether clients are held (`gate.loading`), and
@@ -112,7 +103,7 @@ class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):
         """The data are loaded for the first time, so clients may connect."""
 
     def role_changed(self) -> None:
-        """`Shard.role` may have changed."""
+        """`Shard.role` or `proposer.serving` may have changed, and so the node's readiness."""
 
     def entries_skipped(self) -> None:
         """A snapshot is being loaded, so subscribers will miss the entries that it covers."""
@@ -127,9 +118,9 @@ class ShardOwner(AvailabilityOwner, MemoryOwner, Protocol):
 class Shard:
     """Builds the parts, each after those it needs. Other threads may only read its attributes.
 
-    A part calls those before it directly. It reaches a later one through a callback, which is a
-    lambda or a method of this class. `Repair`, `Turn` and `Housekeeping` need so many parts that
-    they get the whole shard.
+    A part calls those before it directly. It reaches a later one through a callback, or through an
+    attribute that is set afterwards, such as `read_queue.sink`. `Repair`, `Turn` and `Housekeeping`
+    need so many parts that they get the whole shard.
 
     `spawn` starts a consensus process. `connection_commands` are the commands that act on a
     client's connection, such as AUTH.
@@ -161,7 +152,7 @@ class Shard:
         state = self.state = ShardState(host)
         link = self.link = Link(loop, spawn, state, sweep_soon)
 
-        # The meaning of commands. This subclass of `Versions` can replay old releases' logs too.
+        # This subclass of `Versions` can also replay the logs of old releases.
         self.versions: Versions = ReplayingVersions(
             host, loop, self._version_owner(system), settings.folder, system.disk
         )
@@ -283,8 +274,9 @@ class Shard:
             self.roles,
             self.availability,
             self.events,
-            # In a rollout, the leader may hand a batch to another node, and pause until that has
-            # executed it. If that node reports a slow call, the leader waits longer.
+            # A node that is in a slow call sends the note BUSY, which `Takeover` receives so as not
+            # to mistake that node for a hung leader. `handoff` needs the news too: in a rollout, it
+            # waits for a newer node to execute a batch, and must then wait longer.
             on_busy=self.machine_writes.handoff.extend_pause,
             catch_up=self.reader.catch_up,
         )
@@ -301,9 +293,10 @@ class Shard:
     ) -> tuple[CallSupervisor, Watchdog]:
         """Build the parts that deal with a machine's call that hangs or crashes.
 
-        The watchdog's thread looks at the running call through the two watches. The supervisor
-        records that call in a file, the *mark*, so that it can be blamed after a crash. The
-        watchdog uses `clear_mark` to spare a call that has only stopped in a debugger.
+        `WriteWatch` and `ReadWatch` show the watchdog's thread which write or read is running. The
+        supervisor records the running call in a file, the *mark*, so that the call can be blamed
+        after a crash. The watchdog uses `clear_mark` to spare one that has only stopped in a
+        debugger.
         """
         host = self._host
         executor = self.versions.executor
@@ -344,7 +337,8 @@ class Shard:
 
         `Versions` regularly announces our program to the other nodes, and passes the announcement
         through `describe` first. That adds how far our wall clock is ahead of the log's, how full
-        our memory is, and when we started.
+        our memory is, and when we started. That time only lets the others notice a restart, so it
+        need not equal `self.started_ms`.
         """
         started_ms = system.wall_ms()
         return VersionOwner(
@@ -376,13 +370,16 @@ class Shard:
 
         It normally goes through the proposer, which resends it until it is applied exactly once.
         `propose_control` bypasses the proposer, but may lose or repeat the command. So we use that
-        only where the command could otherwise wait for ever:
+        only where the proposer cannot get the command through:
 
         - Below LEVEL_MIN, the proposer sends nothing at all, not even the agreement that would
           raise the level.
         - While the monitor is undecided, this node executes no writes of machines. A session's
           batches apply in order, so one such write that is already sent would block a change of the
-          agreement (AGREEMENT_ENTRIES).
+          agreement (AGREEMENT_ENTRIES) until the difference is settled.
+
+        An agreement survives both risks. `Versions` proposes it again if it is lost, and it names
+        the agreement that it replaces, so a second copy is out of date.
         """
         is_urgent = self.monitor.is_undecided and words[0] in AGREEMENT_ENTRIES
         if self._host.store.level < LEVEL_MIN or is_urgent:
@@ -399,6 +396,7 @@ class Shard:
             self._loop.call_soon(self._level_rose)
 
     def _level_rose(self) -> None:
+        """Start the proposer if it may send now, and have the owner check whether we are ready."""
         self.availability.update_serving()
         self._owner.role_changed()
 
@@ -406,7 +404,7 @@ class Shard:
 
     @property
     def role(self) -> RoleStatus:
-        """The role that the node shows; see `roles`."""
+        """The node's role, which is "leader" only once an entry of the term is applied."""
         return self.roles.current
 
     def begin(self) -> None:
@@ -450,7 +448,7 @@ class Shard:
         """Begin a session with a consensus process that has opened its log, and catch up."""
         consensus = self.link.process
         self.link.cluster = ready.cluster
-        if ready.cluster:  # its id, or 0 before the node has joined
+        if ready.cluster:  # the cluster's id, or 0 before the node has joined
             self.versions.begin(ready.cluster)
         self.applier.incarnation = ready.incarnation
         if self.monitor.running_digest.every:  # digests are on
@@ -486,9 +484,11 @@ class Shard:
     def _role_changed(self, before: RoleStatus, now: RoleStatus) -> None:
         """Tell the parts of the role that the node now shows, which may be the same as before.
 
-        `Roles` passes the very object that consensus has reported, with one exception. An elected
-        leader that has not yet applied an entry of its term gets a copy with a lesser role. Its
-        role is then *pending*, and `turn` has `Roles` check again whenever it has applied entries.
+        `now` is the very object that consensus has reported, unless this node is a *pending*
+        leader: one that is elected, but has not yet applied an entry of its term. Then `now` is a
+        copy with the same `serving` but the previous role, or "candidate" if that was "leader". So
+        `now is reported` and `now.role == reported.role` both mean "not pending". While the role is
+        pending, `turn` has `Roles` check again after applying entries.
 
         The order matters: `availability` goes by the state of `clocks`, and the owner and the
         program's callbacks must find the parts already updated.
@@ -498,10 +498,11 @@ class Shard:
         leads = now.role == "leader" and now.serving
         # A cluster that was founded since we started has no old log, and gets the newest level.
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
-        # `clocks` treats a node that serves without leading as a follower, which gets the time from
-        # its leader and may serve at once. A pending leader looks the same, but has no leader. If
-        # it has just started, the log's clock may still lack the downtime, so it must wait. If it
-        # is current, it has already served with the cluster's time, and may go on.
+        # The log's clock stands still while the whole cluster is down. A new leader must add that
+        # downtime before it serves, or clients would see keys that should have expired. Followers
+        # need not wait, and `clocks` takes a pending leader for a follower, since `leads` is False.
+        # So we tell `clocks` that a pending leader does not serve. A node that is current is
+        # exempt, because it has already served with the cluster's time.
         knows_time = self.availability.is_current or now is reported
         self.clocks.role_changed(leads, now.serving and knows_time)
         self.availability.role_changed()
@@ -542,8 +543,9 @@ class Shard:
         # Apply first, so that committed writes get their real answers instead of UNCERTAIN.
         self.turn.drain_rest(consensus)
         self.turn.forget()
-        # Both `forget` and `drop_session` must precede `close`. The turn's records point into the
-        # ring, and until the session is dropped, a thread of the program may use the shortcut.
+        # `turn.forget` and `drop_session` must both precede `consensus.close`, which frees the
+        # shared memory. The turn's records point into that memory, and until the session is
+        # dropped, a thread of the program may write to it through the shortcut.
         self.proposer.drop_session()
         consensus.kill()
         consensus.close()
@@ -607,6 +609,8 @@ class Shard:
 
     def _halt(self) -> None:
         """The data are wrong: no answer that is under way may leave."""
+        # The monitor marks itself undecided right after this call, if it has not yet done so. From
+        # then on, `availability` keeps this flag set.
         self.reader.gate.loading = True
         self.proposer.sweep(math.inf)  # fails all pending writes, as if their time were up
         self.monitor.stop()

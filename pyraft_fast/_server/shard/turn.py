@@ -16,8 +16,9 @@ shows that they have work. A turn for a lone SET then runs no interpreted code.
           ─► flush_replies
 
 `stall.error` is the cause of a stall, or None. `stall.is_fetching` is set once the stalled node has
-asked another for a snapshot. That arrives through the ring, so records are taken again from then
+asked another for a snapshot. A record announces that snapshot, so records are taken again from then
 on. `state.is_halted` means that our data were found to be wrong, and no reply may leave.
+`state.has_failed` means that the node is stopping with an error.
 """
 
 from __future__ import annotations
@@ -137,7 +138,7 @@ class Turn:
             self._state.consensus.read(context, by_lease)
 
     def lease(self) -> Lease | None:
-        """Return the lease for reads without a round, if we have applied all that it covers."""
+        """Return the lease for reads without a round, if our data are at its commit index."""
         consensus = self._state.consensus  # the caller may be in another thread
         # This is (commit index, cluster's clock, packed end), from shared memory.
         shown = None if consensus is None else consensus.lease()
@@ -221,7 +222,7 @@ class Turn:
             return consensus.sleep()
         except Exception as error:
             self._apply_failed(error)
-            return True
+            return True  # the node has failed or stalled, so there is nothing more to apply
 
     def _take(self, consensus: Consensus) -> Queue[Any]:
         """The next records from the ring."""
@@ -258,7 +259,11 @@ class Turn:
             self.flush_replies()
 
     def drain_rest(self, consensus: Consensus) -> None:
-        """Apply all records left in the ring. Any that we cannot run stay in the log."""
+        """Apply all records left in the ring, when consensus ends or the node stops or is removed.
+
+        Entries that we cannot run stay in the log. Unlike in `_apply_slice`, observers of changes
+        are woken at once, and outcomes stay unwritten until the next slice or `outcomes.close`.
+        """
         with self._lock:
             try:
                 while self._may_apply() and self._drain_some(consensus, math.inf):
@@ -278,11 +283,11 @@ class Turn:
                 self._apply_watched(taken.at(0), self._dispatch_table.waits)
             else:
                 self._apply(taken.at(0))
-            taken.popleft()
+            taken.popleft()  # only now, so that an entry which causes a stall can be tried again
             applier.give_way()  # may yield the processor to other processes
 
-            # A check or a repair may have left an action for the end of the entry. It may begin a
-            # stall.
+            # A check or a repair may have left an action for the end of the entry. That action may
+            # raise CannotApply, which begins a stall.
             if stall.after_entry is not None:
                 stall.run_after_entry()
             # This is set if the record has offered a snapshot. We load it only if it is newer.
