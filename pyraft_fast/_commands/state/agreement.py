@@ -93,7 +93,7 @@ class HandlerVersion(NamedTuple):
         return [*fields, self.source] if self.source else fields
 
     def is_same(self, other: HandlerVersion) -> bool:
-        """Whether both versions have the same effect on the data."""
+        """Whether both count as one version. If either number is stated, the code may differ."""
         if self.version != other.version:
             return False
         return self.stated or other.stated or self.has_code_of(other)

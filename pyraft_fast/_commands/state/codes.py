@@ -124,6 +124,7 @@ def freeze(value: Any) -> tuple[int, Any]:
 def with_raw_texts(code: int, plain: Any) -> Any:
     """Turn the long binary strings of a plain value into raw texts, which take less memory."""
     depth = RAW_DEPTHS.get(code, -1)
+    # A stream's ENCODED_ELEMENTS is negative too, so streams are returned unchanged.
     return make_raw(plain, depth) if depth >= 0 else plain
 
 
@@ -132,7 +133,7 @@ def _freeze(value: Any) -> tuple[int, Any]:
     if kind is str:
         return PLAIN, value
     if kind is Packed:
-        return unpacked(value)
+        return unpacked(value)  # its bytes hold both the type code and the plain value
 
     if kind is RedisSet and is_plain(value.items):
         return SET, list(value.items)
@@ -251,7 +252,8 @@ _IN_STEPS: Final[dict[int, Callable[[list[Any]], Generator[None, None, Any]]]] =
 def clone(value: Any, takes_enums: bool = True) -> Any:
     """Make a deep copy. Raises CommandError if the value cannot be stored.
 
-    Members of enums become their values. Without `takes_enums`, they count as unstorable.
+    Members of enums become their values. Without `takes_enums`, they count as unstorable, as COPY
+    requires below level `rules.STORED_ENUMS`.
     """
     kind = type(value)
     if kind in _LEAVES:

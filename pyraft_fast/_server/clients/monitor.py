@@ -211,7 +211,7 @@ def show(connection: Connection, words: list[str]) -> None:
 
 
 def show_worker_call(front: Front, target: int, words: Words) -> None:
-    """Send the command of a web server's worker to all monitors, as its program has written it."""
+    """Send the command of a web server's worker to all monitors, without a RAFT.ONCE envelope."""
     # A positive target names no database, and is shown as database 0.
     _show(front, min(target, 0), WORKER, unwrapped(words))
 
@@ -222,6 +222,7 @@ def show_own_call(front: Front, words: Words) -> None:
     One worker of a web server runs the node. Without this, a monitor would see the calls of all
     workers but that one.
     """
+    # `source_of` tells where a machine's call comes from, and is None for any other command.
     if not front.workers or source_of(words) is not PROGRAM:
         return
     # The ZooKeeper port serves its clients by calling a machine. Those calls may hold passwords.

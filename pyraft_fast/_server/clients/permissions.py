@@ -1,6 +1,6 @@
 """Which user each client is, and what the rules of that user allow.
 
-The gate asks only about restricted users, once, at the node that the client is connected to. But a
+The gate asks only about restricted users, and only at the node that the client is connected to. A
 script's calls are known only when it runs, so it goes into the log as `RAFT.AS user EVAL ...`. The
 second word is the user's *signature*: its name, plus its rules if other nodes cannot know them.
 
@@ -58,7 +58,7 @@ class ClientIdentity(Caller):
         self.is_client = True
         self.reads_locally = connection.read_mode is connection.front.read_queue.local
         self.provisional: str | None = None  # its user's rules, if it logged in before catch-up
-        self.proof: ProofState | None = None  # that it is a node of another group
+        self.proof: ProofState | None = None  # its progress in proving to be another group's node
         self._permissions = permissions
         # A cycle would keep closed connections in `used_memory` until the next collection.
         self._connection: Any = weakref.ref(connection)
@@ -168,6 +168,7 @@ class Permissions:
             caller.provisional = None
             if rules_at_login is None or rules_at_login == caller.user.encode():
                 continue
+            # `last_command` names the latest connection command, and is empty if there was none.
             if connection.last_command or self.begin(connection) is not None:
                 self._close(connection)
 
@@ -185,11 +186,14 @@ class Permissions:
             return None
 
         denial = self._denial(caller.user, words)
-        # StackExchange.Redis takes any reply to CLUSTER NODES for a Redis Cluster, unless its user
-        # may also read the number of databases. In that case it gets a standalone server's error.
+        # If StackExchange.Redis may not read the number of databases, any reply to CLUSTER NODES
+        # makes it assume a Redis Cluster and reject all databases but 0. `refuse_probe` gives such
+        # a client a standalone server's error, and returns None for all others.
         if denial is None and command.name == "cluster" and self._front.gate.router is None:
             return refuse_probe(connection.info.lib_name, caller.user, words)
-        if denial is None or (caller.is_queueing and denial.about == OPTION):  # EXEC reports that
+        # A command with a forbidden option is queued, so that it fails alone at EXEC. Refusing it
+        # now would discard the whole transaction.
+        if denial is None or (caller.is_queueing and denial.about == OPTION):
             return None
 
         in_multi = isinstance(connection.transaction, Transaction)
@@ -260,6 +264,7 @@ class Permissions:
         signature = signature_of(self.users, user)
         words = wrap(envelope, [wrapper, signature, *inner])
         found = connection.dispatch_table.find(words[0], command.target)
+        # If the target lacks the wrapper, we refuse the script, since it must not run unchecked.
         return found or command.failing(refused(Denial(COMMAND, 0, command.name), user.name)), words
 
     # Changes from the log

@@ -102,7 +102,7 @@ class Ports:
         )
 
     def _handshake_failed(self, error: Exception | None) -> None:
-        """Log a failed handshake, at a limited rate."""
+        """Log a failed handshake, at a limited rate. `error` is None after an orderly close."""
         now = self._loop.time()
         if error is not None and now >= self._silent_until:
             self._silent_until = now + WARN_SECONDS

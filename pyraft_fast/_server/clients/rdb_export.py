@@ -127,6 +127,7 @@ class Export(ParkedReply):
         self._connection.emit(RawReply(piece))
         if not piece:
             self.leave(NO_REPLY)
+        # `crowded` flushes the output, and then returns `writing_paused`.
         elif self._connection.crowded() and not self.done():
             self._loop.remove_reader(pipe)
             self._resume(pipe, self._loop.time() + IDLE_SECONDS)
@@ -144,7 +145,8 @@ class Export(ParkedReply):
 
     def leave(self, answer: object) -> None:
         """End the transfer, whether or not it is complete, and close the connection."""
-        # Once the file has begun, the client would take any reply for a part of it.
+        # Once the file has begun, the client would take any reply for a part of it. `set` returns
+        # False if the transfer has ended before.
         if not self.set(answer if self._child is None else NO_REPLY):
             return
 

@@ -43,7 +43,7 @@ class Replication(ParkedReply):
         self, host: AdminHost, loop: asyncio.AbstractEventLoop, wanted: CopyRequest, words: Words
     ) -> None:
         super().__init__(words)
-        self.otherwise = wanted.reply()
+        self.otherwise = wanted.reply()  # the answer if the wait ends now
         self._host = host
         self._loop = loop
         self._wanted = wanted

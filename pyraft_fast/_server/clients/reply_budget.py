@@ -19,7 +19,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import RaftException
 
-ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
+ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a one-argument write is estimated
 
 
 class ReplyBudget:
@@ -33,7 +33,7 @@ class ReplyBudget:
         self._proposer = proposer
         # The estimated replies of the writes since the client last had nothing in flight.
         self.due_bytes = 0
-        self.unestimated = 0  # single-key writes since the last estimate
+        self.unestimated = 0  # one-argument writes since the last estimate
 
     def admits(self, requester: Requester, command: BoundCommand, words: list[str]) -> bool:
         """Whether a write, and the reads queued before it, can join the open batch.
@@ -94,6 +94,8 @@ class ReplyBudget:
             return False
         if requester.waiting:
             reply_bytes += self.due_bytes
+        # Unlike `_reserve`, this may refuse with nothing in flight: the transaction still runs, and
+        # only makes the client's later commands wait.
         if reply_bytes > bounds.due_bytes_max:
             return False
         self.due_bytes = reply_bytes

@@ -36,7 +36,7 @@ class SentinelEvents:
         self._name = name  # the master's name, by which Sentinel clients ask for this cluster
         self._leader = ""  # address of the last known leader
         self._announced = ""  # address of the last announced leader
-        self._is_new = False  # the leader changed within the last second
+        self._is_new = False  # the leader has changed since the last `update_status`
         self._members: dict[str, MemberInfo] | None = None  # None before the first update
         self._down: set[str] = set()
 
@@ -50,10 +50,11 @@ class SentinelEvents:
         if is_known and (role.leader_nid != self._nid or role.role == "leader"):
             self._is_new |= role.leader_addr != self._leader
             self._leader = role.leader_addr
+            # The first leader is not announced, since there is no old one to switch from.
             self._announced = self._announced or self._leader
 
     def update_members(self, members: Sequence[MemberInfo]) -> None:
-        """Announce new members."""
+        """Announce new members. The first call only records those that exist already."""
         known, self._members = self._members, {member.nid: member for member in members}
         for member in members:
             if known is not None and member.nid not in known and member.nid != self._nid:

@@ -70,7 +70,7 @@ class SlowLog:
     def _record(self, took_ns: int, words: Words, requester: object) -> None:
         now = int(time.time())
         if took_ns >= self._log_ns:
-            client = getattr(requester, "connection", requester)  # of a transaction
+            client = getattr(requester, "connection", requester)  # a transaction names its client
             info = getattr(client, "info", None)  # only a connection has it
             words = without_secret_arguments(words, self._secrets)
             self.commands.append(

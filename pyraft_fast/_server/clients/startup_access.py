@@ -69,6 +69,7 @@ class StartupAccess:
     def use_copy(self) -> None:
         """Go by the saved copy of the users, if it belongs to this cluster."""
         cluster = self._link.cluster
+        # After catching up, the data have the newest users, and a pin would hide later changes.
         if self._availability.is_current:
             return
 
@@ -83,7 +84,8 @@ class StartupAccess:
         """Whether a command may run under the users as this node last knew them.
 
         A command's spec says whether it is `harmless`, as AUTH is, or `leaderless`: needed to
-        inspect a node that cannot catch up.
+        inspect a node that cannot catch up. The gate never asks about writes, or about reads that
+        need other nodes. It holds those back itself.
         """
         if self._is_outdated or self._loop.time() < self._grace_until:
             return False
@@ -111,7 +113,7 @@ class StartupAccess:
 
     def close(self) -> None:
         """Make the gate consult `allows`, because the node is behind the cluster."""
-        self.save()
+        self.save()  # first, because it does nothing once `are_current` is cleared
         self._users.are_current.clear()
         self._gate.startup = self
 

@@ -305,7 +305,11 @@ def close_all(host: Host, reason: str) -> None:
 
 
 class SubscriberMode:
-    """Takes the commands of a RESP2 subscriber, in the place of a transaction."""
+    """Takes the commands of a RESP2 subscriber, in the place of a transaction.
+
+    The dispatcher passes each command to `connection.transaction`, if that is set. Unlike a
+    `Transaction`, this class never asks to be offered a command again, so `accept` has no result.
+    """
 
     def accept(self, connection: Connection, command: BoundCommand, words: Words) -> None:
         """Take a command that the gate has admitted."""

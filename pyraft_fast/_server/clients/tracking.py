@@ -85,7 +85,8 @@ class TrackedClient:
 
     def advance(self, name: str) -> None:
         """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
-        # CLIENT CACHING must not cancel itself. We see no subcommand here, so all are spared.
+        # CLIENT CACHING must not cancel itself. We see only the command's name here, so no
+        # subcommand of CLIENT resets the flag.
         if name != "client" and self.connection.transaction is None:
             self.caching = False
 
@@ -122,6 +123,7 @@ class TrackedClient:
             recipient.receive(PubSubMessage("message", CHANNEL, keys))
 
     def _send(self, message: PubSubMessage) -> None:
+        """Send a message to the client itself, behind the answer of an unfinished EXEC."""
         connection = self.connection
         if connection.blocked and self.read_in_transaction:
             DeferredMessage(connection, message).wake(connection.front.proposer.senders_to_flush)

@@ -9,7 +9,7 @@ as a short one with only reads and writes may (`_may_pipeline`). Any other one w
 client's earlier commands, and blocks the connection until it is answered.
 
 As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
-one conditional command in the log (see `watches`). So does one with more commands than a batch has.
+one conditional command in the log (see `watches`). So does one that would fill a whole batch.
 
 `multi` creates the `Transaction`, and the dispatcher then passes each command to `accept`. `_exec`
 starts it in one of four ways, and the answers are collected in `out`:
@@ -127,6 +127,7 @@ class Transaction(Requester):
 
     def _add(self, command: BoundCommand, words: list[Any]) -> None:
         """Queue a command. Raises RaftException if it is not allowed here, or exceeds a limit."""
+        # Only RAFT.ONCE has an `unwrap`, so other commands skip the look at their spec.
         if command.unwrap is not None and command.spec.is_envelope:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
         if command.has_subcommands:
@@ -169,6 +170,7 @@ class Transaction(Requester):
         try:
             target = self.target = self._front.dispatch_table.select(words[1])
         except RaftException:
+            # A client in database 0 moves to NOWHERE, so that it cannot write there by mistake.
             connection.deselect()
             raise
 
@@ -363,6 +365,7 @@ class Transaction(Requester):
 
     def proceed(self) -> None:
         """Answer EXEC when the last command is answered."""
+        # `reads` holds the one read of a read-only transaction while that waits for its round.
         if self.reads.size:
             self._front.reader.run_reads(self)
         if self._is_awaited and not self.waiting:
@@ -480,6 +483,8 @@ def refused(
     connection: Connection, command: BoundCommand | None, error: RaftException
 ) -> RaftException:
     """The gate has refused a command, which spoils its transaction. Returns the error to send."""
+    # A refused EXEC ends the transaction. A client that has not logged in gets the gate's error
+    # unchanged.
     if command is not None and command.name == "exec" and connection.caller.is_authenticated:
         discard(connection)
         return ExecAbort(f"Transaction discarded because of: {error.wire().removeprefix('ERR ')}")

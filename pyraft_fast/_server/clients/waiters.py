@@ -68,7 +68,7 @@ if TYPE_CHECKING:
 
 Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 # A key's waiters, oldest first. Consumers of the same elements share a queue (`Wait.share`).
-# Waiters that only read are under None.
+# Waiters that consume nothing are under None.
 Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 RETRY_SECONDS: Final = 0.1  # before we retry an attempt that was refused
@@ -119,11 +119,13 @@ class Waiter(ParkedReply):
         self.has_resumed = False  # its caller polls, and so will come for the answer
         self.is_for_connection = False  # the answer goes to a socket, and may stay raw
         self.is_built_in = False  # its `wait` runs none of the program's code
-        self.outlasts_outages = False  # it waits even if its first attempt gets CLUSTERDOWN
+        # If set, it may wait even though its first attempt gets CLUSTERDOWN. A connection sets this
+        # for a client that takes us for a single Redis server, and does not expect that error.
+        self.outlasts_outages = False
         self.timer: asyncio.TimerHandle | None = None
 
     def words(self) -> list[Any]:
-        """Its command, in a list that an attempt may change."""
+        """Its command, in a list that an attempt may change. A call keeps its source and trace."""
         return with_words(self.cmd, list(self.cmd))
 
     def leave(self, answer: object) -> None:
@@ -290,7 +292,8 @@ class Waits:
         attempt.promised = ()
         if waiter.wait is not None and waiter.wait.takes:
             # We expect an element, so the attempt goes straight to the log. Meanwhile, `promised`
-            # makes clients' reads of these keys run behind it.
+            # makes clients' reads of these keys run behind the attempt. Otherwise an LLEN right
+            # after RPUSH would count the element that this waiter is about to get.
             waiter.command.noop_score = 0
             attempt.promised = waiter.keys
             for key in waiter.keys:
@@ -322,7 +325,8 @@ class Waits:
         if isinstance(value, ClusterDown) and waiter.outlasts_outages and not waiter.keys:
             self._park_unconfirmed(waiter)
 
-        # The element is still there. Wake the queue again, in case this waiter leaves first.
+        # A refused attempt has left its element in the key. Wake the queue again later, so that
+        # another waiter gets the element if this one leaves before its retry.
         if isinstance(value, SURELY_NOT) and waiter.keys:
             self.loop.call_later(RETRY_SECONDS, self.touched, {waiter.database: waiter.keys})
 
@@ -402,7 +406,12 @@ class Waits:
             self._put_back(words, waiter.worker_offset)
 
     def _put_back(self, words: Any, target: int) -> None:
-        """Write an element back. We have the only copy, so retry after any definite failure."""
+        """Write an element back. We have the only copy, so retry after an error in SURELY_NOT.
+
+        UNCERTAIN is not retried, because that could add the element twice. Any other error except
+        MOVED, such as WRONGTYPE, drops it. `write_last` skips the gate, so the first try is made
+        even while the node stops.
+        """
         call = Call(words, target, Future(words))
         call.future.add_serving_callback(lambda done: self._was_put_back(words, target, done.value))
         self._front.calls.write_last(call)
@@ -422,6 +431,7 @@ class Waits:
         waiter.keys = wait.keys
         waiter.otherwise = wait.otherwise
         waiter.wait = wait
+        # `waiter.command` may be RAFT.ONCE, whereas the `Wait` comes from the command inside.
         command = self._front.dispatch_table.find_at(waiter.worker_offset, unwrapped(waiter.cmd)[0])
         waiter.is_built_in = command is not None and command.spec.is_built_in
         if wait.words is not None:
@@ -443,6 +453,7 @@ class Waits:
         self.waiters.pop(waiter, None)
         if waiter.timer is not None:
             waiter.timer.cancel()
+        # `end` may run twice for one waiter, which has then left its queues the first time.
         if waiter.wait is not None and not waiter.done():
             self._leave(waiter, self._queues[waiter.database], _group_of(waiter.wait))
 

@@ -70,7 +70,7 @@ class ClientWatches:
         # that has been broken in between.
         number = database_of(client.target)
         is_new = number not in known.databases
-        # The database follows, unless it is 0.
+        # The database's number is appended as a last word, unless it is 0.
         words = [WATCH, list(known.watch), keys, is_new]
         if number:
             words.append(number)
@@ -124,6 +124,8 @@ class ClientWatches:
         for client in [client for client in self.by_client if client.id not in clients]:
             del self.by_client[client]
 
+        # A watch whose EXEC is in flight counts as unused. That is safe, because this node's writes
+        # are applied in order, so the UNWATCH comes after that EXEC.
         used = {watched.watch for watched in self.by_client.values()}
         incarnation = self._shard.applier.incarnation
         known = [store.watches.of(incarnation) for store in self._databases.all()]

@@ -95,6 +95,8 @@ class WorkerCall(Call):
         return self.future
 
     def answer(self, value: object) -> None:
+        # A command that blocks answers with a future. `follow` links ours to it, and `late_answer`
+        # converts the eventual reply into a value for Python callers.
         if isinstance(value, Future):
             self.interest().follow(value, late_answer)
             self.future.add_serving_callback(self._unblocked)
@@ -103,10 +105,12 @@ class WorkerCall(Call):
 
     def _unblocked(self, future: Future) -> None:
         value = future.value
+        # The worker should see the command's traceback. A future keeps that apart from its error,
+        # and `get` attaches it again. For a HandlerError, `error_line` uses that of the cause.
         if isinstance(value, RaftException) and not isinstance(value, HandlerError):
             try:
                 future.get(0)
-            except RaftException as raised:  # unlike `value`, it has the command's traceback
+            except RaftException as raised:
                 value = raised
         self.worker.reply_from_any_thread(self, value)
 
