@@ -6,8 +6,9 @@ replicas, is answered at once, while `WAIT 4 0` has to wait for the slowest node
 Only the leader knows how far the other nodes are. A follower reports no replicas in INFO, and
 answers with the number that is guaranteed.
 
-A `CopyRequest` holds the copies that a command asks for, and those known to exist. It starts with
-the guaranteed number, and never waits for more peers than a status reports on.
+A `CopyRequest` counts the copies that a command asks for, and those known to exist. It starts with
+the guaranteed number, and lowers its goal to the number of peers whose progress this node knows.
+So `WAIT 99 0` ends once all peers have the writes, and a follower waits for no peer.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ PAUSE_SECONDS_MAX: Final = 0.1
 
 def wait(connection: Connection, words: Words) -> object:
     """Answer at once if a majority is enough, or else once the copies exist."""
-    host = cast(AdminHost, connection.front.host)  # the node that admin handlers get, too
+    host = cast(AdminHost, connection.front.host)
     wanted = CopyRequest(host, words)
     if wanted.is_met:
         return wanted.reply()
@@ -37,13 +38,17 @@ def wait(connection: Connection, words: Words) -> object:
 
 
 class Replication(ParkedReply):
-    """Polls consensus until enough nodes have what was committed when the client asked."""
+    """Polls consensus until enough nodes have what was committed when the client asked.
+
+    `otherwise` is the answer if the wait ends now. A transaction takes it at once, since it cannot
+    wait. `leave` ends the wait, and is also called if the client disconnects or is unblocked.
+    """
 
     def __init__(
         self, host: AdminHost, loop: asyncio.AbstractEventLoop, wanted: CopyRequest, words: Words
     ) -> None:
         super().__init__(words)
-        self.otherwise = wanted.reply()  # the answer if the wait ends now
+        self.otherwise = wanted.reply()
         self._host = host
         self._loop = loop
         self._wanted = wanted

@@ -10,7 +10,8 @@ for 32 such commands.
 An answered command's cost becomes *credit*, which widens the window. Credit decays by a factor of e
 in each *period*, which is 50 ms plus two round trips. So quick commands can nearly double the
 window with each round trip, while the credit of slow ones is gone before it adds up. The weight is
-in both the cost and the credit, so it limits only the commands that fit without credit.
+in both the cost and the credit, so it cancels out there: an answer makes room for about one more
+command of its kind. The weight mainly decides how many commands fit into the initial window.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class Window:
         return not self._proposer.is_stuck()
 
     def _update(self, answered: int, waiting: int) -> None:
-        """Turn the answered commands into credit, as if all had the same weight."""
+        """Turn the answered commands into credit, as if all had the same cost."""
         count = answered - self._answered
         left_bytes = self._flight_bytes * waiting // (waiting + count) if waiting else 0
 
