@@ -122,6 +122,7 @@ def outdate(store: Store) -> None:
 
     Call this whenever a machine changes in a way that those results could not foresee.
     """
+    # At the old levels at which every node runs the writes, no results are ever in flight.
     if store.behaviour.computes_writes:
         # `version` is the current log index, so all nodes choose the same id.
         store.databases.enter(STATE).data[ID] = b"@%d" % store.version
@@ -201,7 +202,8 @@ class Executor:
     """
 
     def __init__(self) -> None:
-        # For each write, a checksum of its types and its machine's. The dict is never replaced.
+        # For each write, a checksum of its types and its machine's. The server keeps references to
+        # this dict, so change it only in place.
         self.schema_checksums: dict[str, int] = {}
         # For each command with secrets among its parameters, whether the word at a position is one.
         self.secrets: dict[str, Callable[[int], bool]] = {}

@@ -41,7 +41,10 @@ def copied(value: object) -> Any:
 
 
 def handed_out(value: object) -> object:
-    """Copy a handler's result, or return an error if that fails."""
+    """Copy a handler's result, or return an error if that fails.
+
+    An `Unshared` result stays wrapped. The code that decodes a machine's answer unwraps it.
+    """
     try:
         return value if type(value) is Unshared else copied(value)
     except Exception as error:  # raised by a program's class, or for a list that contains itself
@@ -77,6 +80,7 @@ def copy_small(value: Any) -> Any:
     """Like `copy_other`, but a large collection is returned as it is.
 
     Read handlers get their values through this, and should not pay for a large copy at each call.
+    Such a handler may thus hold stored data. `ReadHandler` checks some of its runs for changes.
     """
     return (
         copy_other(value)

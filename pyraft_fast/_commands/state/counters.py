@@ -98,6 +98,7 @@ COUNTERS: Final = {
     "Locks": Counter("last_token", "tokens", _advance_locks),
     "Config": Counter("version", "versions", _advance_config),
     "Queue": Counter("last", "job ids", _advance_queue),
+    # Unlike `Locks.take`, its `claim` always issues a new token, so the held one can stay.
     "TaskLock": Counter("newest", "tokens", lambda state, floor: floor),
 }
 

@@ -176,7 +176,7 @@ class Databases(Generic[StoreT]):
         A command's digest covers only its own database. So the changes of `run` get a separate
         digest under `name`, unless that store is being digested already.
         """
-        self._main.behaviour.check_database(number)
+        self._main.behaviour.check_database(number)  # raises at a level that has only database 0
         store = self.enter(number)
         if not self.is_digesting or store.tracker.is_digesting:
             return run(store)
@@ -225,6 +225,7 @@ class Databases(Generic[StoreT]):
     def remove_due(self, count_max: int) -> None:
         """Remove up to `count_max` expired keys from the stores other than database 0."""
         for store in self.others():
+            # Go on even when `count_max` is 0, so that each store notes whether it has a backlog.
             removed = store.remove_due(count_max)
             count_max -= removed
             # Database 0 keeps the total for all stores, which goes into the digests.

@@ -132,6 +132,7 @@ class FieldExpiry:
     def are_all_due_at(self, key: Hashable) -> bool:
         """Like `are_all_due`, by key. A packed hash is read only if it may have due fields."""
         for index in self._indexes:
+            # A stale entry can only be too early, so if it is not due, no field on its clock is.
             earliest = index.peek(key)
             if earliest is not None and self._store.is_due(earliest):
                 return self.are_all_due(self._store.data.get_unpacked(key))
@@ -159,7 +160,11 @@ class FieldExpiry:
     # Writes
 
     def drop_due(self, key: Hashable, value: ExpiringHash, fields: Iterable[Hashable]) -> None:
-        """Remove the expired ones among these fields, before a write uses them."""
+        """Remove the expired ones among these fields, before a write uses them.
+
+        This never removes the key. The caller must first deal with a hash whose fields have all
+        expired, as `Store.find_for_write` does.
+        """
         due = [field for field in fields if self.is_due(value, field)]
         for field in due:
             value.pop(field, None)

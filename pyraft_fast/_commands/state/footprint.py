@@ -21,8 +21,8 @@ from pyraft_fast._native._memory import allocated_bytes, release
 USED_BYTES_MIN: Final = 64 * 1024  # never 0, so that `maxmemory 1` refuses writes as in Redis
 SLACK_BYTES_MIN: Final = 8 * MIB  # less free memory than this is not worth returning,
 SLACK_SHARE_MIN: Final = 0.125  # nor is less than this share of what is in use
-# Python's allocator manages memory in pools of a few pages. So many of them are about 50 MB, and
-# take about 20 ms to return.
+# Python's allocator manages memory in pools of a few pages. We return this many each second,
+# which are about 50 MB and take about 20 ms.
 POOLS_PER_SECOND: Final = 4096
 TIME_SHARE_MAX: Final = 0.002  # the share of this thread's time that measuring may take
 
@@ -72,7 +72,7 @@ class Footprint:
         if self._rest_seconds:
             self._rest_seconds -= 1
         elif self._is_releasing or self._has_slack():
-            self._rest_seconds = 0
+            self._rest_seconds = 0  # the pause that `_has_slack` has set would delay the release
             # `release` returns True once it has finished.
             self._is_releasing = not release(POOLS_PER_SECOND)
             if not self._is_releasing:

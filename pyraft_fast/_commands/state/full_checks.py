@@ -109,6 +109,7 @@ class FullChecks:
 
         self.cost += cost
         self.note_fault(store, key, fault)
+        # Not `cost`: that depends on this node's `faults`, and all nodes must stop at the same key.
         return check.values
 
     def note_fault(self, store: Database, key: Key, fault: str) -> None:

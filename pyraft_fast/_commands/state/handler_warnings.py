@@ -29,8 +29,8 @@ KEPT_CHANGES: Final = (
     "raised {0} after it had changed data, and those changes were kept. Check first and then "
     "change, or return the error instead of raising it if the changes are meant to stay"
 )
-# A list or dict that is stored in two places is copied. In a small value that happens as soon as
-# the handler ends, with this warning.
+# A list or dict that is stored in two places is copied, because a node that loads a snapshot gets
+# two separate ones. In a small value that happens as soon as the handler ends, with this warning.
 STORED_TWICE: Final = (
     "put one list or dict into two places, one of them in {0}. The node has copied it, but in a "
     "large container that copy comes too late, and a change reaches both places. Store "
@@ -42,6 +42,7 @@ SHARED_PART: Final = (
     "in the last moments may have reached both places. Store copy.deepcopy(part) instead"
 )
 # The handler has called the Python function of a built-in command directly, without `node.call`.
+# That function has stored a deque in place of a plain list, which the handler still holds.
 REPLACED_LIST: Final = (
     "changed a list after a command's function had replaced it, so that change was not stored. "
     "Run the command with node.call, or fetch the list from node.data again"

@@ -27,7 +27,8 @@ def prune_value(
     """Remove a container's unstorable parts in place, and return whether the rest is storable.
 
     `outer` has the ids of the containers around it, so that one that contains itself is removed.
-    Start with `()`, or with None not to look for cycles.
+    Start with `()`. Levels below `rules.CUT_CYCLES` pass None, which does not look for cycles.
+    The caller supplies `is_storable` because a log entry must prune by the rules of its level.
     """
     if outer and id(value) in outer:
         return False
@@ -46,6 +47,7 @@ def prune_value(
             ):
                 del value[name]
     elif isinstance(value, (list, RedisList)):
+        # Unlike a plain deque, a RedisList allows assignment to a slice.
         value[:] = [part for part in value if prune_value(part, is_storable, depth + 1, outer)]
     elif isinstance(value, tuple):
         # A tuple cannot lose an element, but the lists and dicts inside it can.
@@ -59,8 +61,9 @@ def prune_value(
 
 
 def with_texts(value: object, outer: tuple[int, ...] = ()) -> object:
-    """A storable copy of a value, in which each unstorable part has become its text.
+    """Return the value with each unstorable part replaced by its text.
 
+    `value` is not changed. Anything that is storable already is shared with the result, not copied.
     `outer` has the ids of the containers around it, so that a cycle ends.
     """
     if storable_with_enums(value):
@@ -74,6 +77,7 @@ def with_texts(value: object, outer: tuple[int, ...] = ()) -> object:
 
     outer = (*outer, id(value))
     if isinstance(value, ExpiringHash):
+        # The flat form includes the fields' deadlines, which `items` would lose.
         return ExpiringHash.of_flat([with_texts(part, outer) for part in value.flat()])
     container: Any = value
     if isinstance(value, dict):

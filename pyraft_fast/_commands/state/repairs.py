@@ -120,6 +120,7 @@ class Repairs:
         self.accept: Callable[[], None] = nothing_to_accept  # for RAFT.ACCEPT
 
     def _get(self, store: str, key: str) -> Any:
+        # Test first, since `enter` would create the store.
         return self._databases.enter(store).data.get(key) if store in self._databases else None
 
     def _put(self, name: str, key: str, value: object) -> None:

@@ -169,6 +169,7 @@ class Scans:
     def _source(self, name: Hashable) -> dict[Any, Any] | None:
         """The dict that an index covers, or None if it is gone or too small to need an index."""
         data = self._store.data
+        # `dict.get` neither unpacks the value nor reports a fetch to the tracker.
         source = data if name is _KEYSPACE else elements_of(dict.get(data, name))
         return source if source and len(source) > thresholds.whole_scan_elements_max else None
 
@@ -193,6 +194,7 @@ class Scans:
             count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
 
         order = self._order(name)
+        # This is `_next_page`, except at an old level whose cursors have another format.
         next_page = self._store.behaviour.scan_step(self._store, self._next_page)
         page: tuple[int, Sequence[Any]] | None = None
         # If the index turns out to be stale, the next `read` begins to rebuild it.

@@ -29,7 +29,11 @@ SHIFT: Final = re.compile(r"-?[0-9]{1,13}")  # milliseconds
 
 
 def hold_name(field: str, key: str) -> str:
-    """The name of one timer's hold. A field, such as "shop.timers", has no spaces."""
+    """The name of one timer's hold.
+
+    `field` names its table, such as "shop.timers". That has no spaces, so the result is unambiguous
+    even if `key` has some.
+    """
     return f"{field} {key}"
 
 
@@ -39,10 +43,13 @@ def holds_of(databases: Databases[Store]) -> Collection[str]:
 
 
 def may_be_timer(store_name: object, stored: object) -> bool:
-    """Whether a value has the fields of a timer. Only `kinds` can tell that it is one.
+    """Whether a value has the fields of a timer. The field `clock` is optional.
+
+    A program's own record may have the same fields. To be sure, ask `kinds`, which reads the
+    cluster's record of the tables that are declared as `Timers`.
 
     Timers are items of a table, whose store is named like "shop.timers". A name with "@" belongs to
-    one of our own stores, or to a migration's copy. The field `clock` is optional.
+    one of our own stores, or to a table's copy that is made for a new version of its class.
     """
     if not (isinstance(store_name, str) and isinstance(stored, bytes)) or "@" in store_name:
         return False
@@ -54,7 +61,10 @@ def may_be_timer(store_name: object, stored: object) -> bool:
 
 
 def clock_correction(clock: str, shift_ms: int) -> timedelta:
-    """How far the wall clock was set forward since a timer recorded `clock`, if it has."""
+    """How far the wall clock was set forward since a timer recorded `clock`.
+
+    The result is negative if it was set back, and zero if `clock` holds no number.
+    """
     is_set = SHIFT.fullmatch(clock)  # a program can store any text there
     return timedelta(milliseconds=shift_ms - int(clock) if is_set else 0)
 
