@@ -190,6 +190,8 @@ class Changes(Generic[M]):
             record = None if self.number is None else feed.get(self.number)
             if self.number is None or (record is not None and self._needs_migration(record)):
                 whole = yield from self._whole()
+                # None means that the node could not serve the state. We retry unless it has
+                # stopped.
                 if whole is not None or feed.has_ended:
                     return whole
                 continue
@@ -208,7 +210,7 @@ class Changes(Generic[M]):
                 finally:
                     feed.leave(waiting)
             elif feed.get(self.number) is None:  # check again: it may just have arrived
-                self.number = None  # start over with the whole state
+                self.number = None  # it was dropped, so look up the position again
 
     def _needs_migration(self, record: BufferedChange) -> bool:
         """Whether an earlier version has made a change that the reader has yet to see.
@@ -288,6 +290,7 @@ def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
         view = frozen.view
         if isinstance(view, StoredDict):
             items = LazyItems(view, frozen) if is_lazy else frozen.decode(view.form)
+            # All items of a table belong to one field, so the item's name can be "".
             state[field_of(view, "")] = items
         elif isinstance(view, StoredFields):
             stored = {**view.defaults, **frozen.by_key()}
@@ -354,7 +357,7 @@ def until(
     def until(machine: M) -> Any:
         # `wait` raises, which ends this attempt. After `seconds`, the result is TIMED_OUT.
         found = condition(machine) or machine.wait(seconds, TIMED_OUT)
-        if isinstance(found, Iterator | Awaitable):  # it is true, whatever it would give
+        if isinstance(found, Iterator | Awaitable):  # it would count as true without being run
             raise TypeError(f"a condition must not return a {type(found).__name__}")
 
         # A view works only during the read, so the caller gets a copy.
@@ -362,4 +365,6 @@ def until(
             return [*found]
         return found.copy() if isinstance(found, StoredDict) else found
 
+    # `reading` needs the timeout too. During a rollout it waits for the newest version to become
+    # active, without calling the condition.
     return Condition(read("until", machines.reading(kind, until, (seconds, TIMED_OUT))), seconds)

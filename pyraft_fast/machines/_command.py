@@ -101,7 +101,8 @@ class MachineCommand:
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
             # The handler table holds only the newest handler, so that carries its version number
-            # and the earlier handlers, for use while the cluster still runs an earlier version.
+            # and the earlier handlers, for use while the cluster still runs an earlier version. A
+            # class that states no version has a `machine_version` of 0, and declares none here.
             mark(newest, stated=DeclaredVersion(version, earlier))
         is_variadic = any(method.more is not None for method in methods.values())
         most = 0 if is_variadic else max(method.most for method in methods.values())
@@ -133,7 +134,8 @@ class MachineCommand:
         newest = self.newest
         count = len(words) - 1
         # The call has too many arguments for `version`, but not for the newest one. It will work
-        # after the migration, so the error must not say that it is malformed.
+        # after the migration, so the error must not say that it is malformed. `most` is 0 for a
+        # method with `*args`, so `more` must be tested first.
         if method.more is None and method.most < count and (newest.more or count <= newest.most):
             raise self._lineage.mismatch(self._name, self._newest_version, version)
 
@@ -184,8 +186,9 @@ class MachineCommand:
         if release is lineage.newest:
             run.own_name = method.pinned
 
-        # A migration may add a field with a generated default after a call was prepared. `screen`
-        # refuses such a call. Version 1 needs none, since no migration leads to it.
+        # A migration may add a field with a generated default after a call was prepared. If every
+        # node runs that call, each would make up another value, so `screen` refuses it. Version 1
+        # needs no screen, since no migration leads to it.
         if method.is_write and version > 1:
             run.screen = _missing_default_check(method)
         return run

@@ -56,6 +56,8 @@ class DataView:
             return True
         if store.level >= rules.PYRAFT_DEADLINES:
             # As in pyraft, the key is gone after this call. A write removes it; a read hides it.
+            # `expire_key` is not enough: it acts only in a write, and only if the store had a
+            # backlog of expired keys when the handler began.
             store.tracker.drop_expired(store, key)
         return False
 
@@ -75,7 +77,9 @@ class DataView:
         0.10 is complete, the result is None.
         """
         store = self.store
-        store.set_ttl(key, ts)
+        store.set_ttl(key, ts)  # this calls `expire_key` itself
+        # This tests the level of the log entry that is being applied. Unlike a test of
+        # `store.level`, it always passes outside an entry, where nodes need not agree.
         if not entry_allows(rules.PYRAFT_DEADLINES):
             return None
         if key in self.data:

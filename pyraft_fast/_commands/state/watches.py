@@ -198,11 +198,16 @@ class Watches:
 
     def put_back(self, key: Key, value: object) -> None:
         """Called by `KeyListeners` when a key is assigned the object that it already holds."""
+        # Without a saved copy there is nothing to compare, so we assume a change.
         if key not in self._before or copy_contents(value) != self._before[key]:
             self.touched(key)
 
     def _break_stale(self, key: Key) -> None:
-        """Break the existing watches on a key if it has expired or changed in place."""
+        """Break the existing watches on a key if it has expired or changed in place.
+
+        An expired key is removed, so that a new watch begins with a missing key. Unlike in
+        `is_intact`, that is safe: the keys come from the WATCH entry, so all nodes visit the same.
+        """
         if key in self._store.deadlines:
             self._store.drop_due(key)
         self._compare(key)
@@ -212,7 +217,7 @@ class Watches:
             self.touched(key)
 
     def _has_changed(self, key: Key) -> bool:
-        """Whether a container has changed in place since a command last fetched it."""
+        """Whether a container has changed in place since `fetched` saved its contents."""
         before = self._before.get(key)
         return before is not None and copy_contents(self._store.data.get_unpacked(key)) != before
 

@@ -90,6 +90,7 @@ def with_fresh_defaults(method: Callable[..., R]) -> Callable[..., R]:
     """
     signature = inspect.signature(method)
     defaults = {name: one.default for name, one in signature.parameters.items()}
+    # As dataclasses do, we take an unhashable value for a mutable one.
     mutable = {name: value for name, value in defaults.items() if not isinstance(value, Hashable)}
 
     def call(*args: Any, **kwargs: Any) -> R:
@@ -266,7 +267,8 @@ class Converter:
         self.function: Callable[..., Any] = getattr(function, "__func__", function)
 
         # If the class body has an earlier converter with this name, we are about to replace it.
-        # Keep it alive, so that it stays in the weak set and is reported.
+        # Keep it alive, so that it stays in the weak set and is reported. Frame 1 is the class
+        # body, because the `partial` that `converts` returns adds no frame.
         name = getattr(self.function, "__name__", "")
         hidden = sys._getframe(1).f_locals.get(name)
         self._hidden = hidden if isinstance(hidden, Converter) else None
@@ -366,6 +368,8 @@ class Machine:
         if isinstance(self.__dict__.get(name), Table):
             self.__assign_table(name, value)
         elif hasattr(type(self), name):
+            # A write stores this if it is a field without an annotation, such as `count = 0`.
+            # `_state.attributes` says which other assignments fail, or last for only one command.
             self.__assign_attribute(name, value)
         else:
             raise AttributeError(
@@ -453,6 +457,7 @@ def check_class(kind: object) -> None:
 def check_names(kind: type[Machine], names: Iterable[str]) -> None:
     """Raise ConfigError for state or commands with names that a machine itself needs."""
     for name in names:
+        # A program may override `migrate` and special methods such as `__repr__`.
         if name in _RESERVED and name != "migrate" and not name.startswith("__"):
             raise ConfigError(
                 f"{kind.__name__}.{name}: Machine already uses that name; choose another"

@@ -71,8 +71,9 @@ class Savepoint:
             self._noted.add((id(view), name))
 
             # The view has the item's decoded value, pending change and expiry. Its three sets say
-            # whether the command has assigned, removed or read the item. `restore` runs last, and
-            # tells the indexes and the order of keys. GONE stands for an absent entry.
+            # whether the command has assigned, removed or read the item. GONE stands for an absent
+            # entry. `restore` runs last, and tells the indexes. If the view's count of `edits` has
+            # moved since now, it also drops the cached order of keys.
             self._steps.append(partial(view.restore, name, view.edits))
             for items in (view.held, view.changes, view.deadlines):
                 self._steps.append(partial(_put_back, items, name, items.get(name, GONE)))
@@ -189,6 +190,7 @@ class EarlierMachine:
         own["_transaction"], own["_refusal"] = other._work, refusal
         earlier = shape_of(other.__class__).methods
         for name, method in shape_of(kind).methods.items():
+            # `other` is an `OtherMachine`, so its `vars` hold the running version's commands.
             is_served = method.serves(other.machine_version or 1) and name in vars(other)
             # The earlier version must know every field that the caller may pass, or it would lose
             # one.
@@ -251,5 +253,6 @@ def _checked(parameter: Parameter, value: Any) -> Any:
     # A parameter has an intake if it needs validation. True stands for a Python caller.
     read = parameter.read if parameter.intake is None else parameter.intake.accept
     checked = read(parameter.form.plain(value), True)
+    # `Any` declares no class to rebuild, so there `checked` is only the value's plain data.
     is_same = parameter.form.kind is Any or (type(checked) is type(value) and checked == value)
     return value if is_same else checked

@@ -189,7 +189,8 @@ class Method(NamedTuple):
 
         The words end with the last argument that is given, since an older node may lack the later
         parameters. With `is_stored`, which is for timers, a call that skips a parameter or passes a
-        keyword-only one gets all remaining defaults too.
+        keyword-only one gets all remaining defaults too. Any other timer stores no defaults, and
+        gets those of the release that runs it.
         """
         # Binding is slow, so we skip it for a call that has a valid number of positional arguments.
         if kwargs or self.keywords or not self.least <= len(args) <= (self.most or len(args)):
@@ -215,7 +216,9 @@ class FieldMigration(NamedTuple):
     source: str
     old: ValueType
     function: Callable[[Any], Any]
-    returns_record: bool  # the function is annotated to return a record
+    # The function is annotated to return a record. If it turns a value into None, the migration
+    # takes that for a forgotten `return`, and fails.
+    returns_record: bool
 
     # The names of the fields in the new type's records. It is empty here, and `_versions` sets it.
     # Old data may already have such a field although `old` does not declare it, because another
@@ -338,6 +341,7 @@ def _inspect(kind: type[Machine]) -> Shape:
     methods = _methods(kind)
     state.table_classes.update(dict.fromkeys(state.timers, partial(TimerTable, methods=methods)))
 
+    # An index names its table by the attribute, and not by the stored name.
     tables = {state.stated.get(name, name): forms for name, forms in state.tables.items()}
     for name, index in indexes.items():
         index.check(f"{kind.__name__}.{name}", tables)
@@ -594,6 +598,8 @@ def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
         # version 1 if it has our name, and otherwise as a mixin.
         if stated != version and (stated or getattr(base, "machine_name", "") == kind.machine_name):
             earlier.update(base.__mro__)
+    # A first version has nothing to convert, so it ignores inherited converters. We still yield
+    # those in its own body, so that `_steps` refuses them.
     own = [cls for cls in kind.__mro__ if cls not in earlier] if version > 1 else [kind]
 
     for name, member in ChainMap(*map(dict, map(vars, own))).items():
@@ -627,6 +633,8 @@ def _steps(
             raise ConfigError(f"{where} must take only the old value, as in (old: OldType)")
 
         field = fields[member.field]
+        # `converts` sets `source` to the attribute's name if none is given. The old values are then
+        # under the field's stored name. Any other `source` is taken as a stored name.
         source = field if member.source == member.field else member.source
         old = _hint_with_stored(member.function, parameters[0], hints[parameters[0]], where)
         steps[field] = FieldMigration(
@@ -667,6 +675,7 @@ def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tu
         code = fingerprint(kind.migrate) if "migrate" in vars(kind) else 0
         if code and code == fingerprint(earlier.migrate):
             yield f"{kind.__name__}.migrate", "let it act only `if version == ...`"
+        # Dropping a name again does harm only if it is still a field, and so may have new data.
         for name in sorted({*kind.machine_drops} & {*earlier.machine_drops} & {*fields}):
             yield f"drops=[{name!r}] of {kind.__name__}", "clear that field in `migrate`"
 
@@ -761,6 +770,7 @@ def _methods(kind: type[Machine]) -> dict[str, Method]:
     if not methods:
         raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
     for name, other in pairwise(sorted(methods, key=str.lower)):
+        # An alias such as `ADD = add` is allowed, since both names run the same function.
         if name.lower() == other.lower() and methods[name].function is not methods[other].function:
             raise ConfigError(f"{kind.__name__} has {name} and {other}, but commands ignore case")
     return methods
@@ -910,6 +920,7 @@ def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:
     """
     bases: Any = (cls for cls in kind.__mro__[1:] if issubclass(cls, Machine) and name in dir(cls))
     base = None if name in vars(kind) else next(bases, None)
+    # Only a command that is inherited from a class of the same machine can have such a gap.
     if base is None or base.machine_name != kind.machine_name:
         return ()
 

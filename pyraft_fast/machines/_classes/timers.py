@@ -265,7 +265,8 @@ class TimerTable(StoredDict):
     def _new_key(self) -> str:
         """Make up a key. These keys grow, since timers of one instant run in the order of keys."""
         while True:
-            # it must fit into 8 hex digits, to sort as text
+            # The serial must fit into 8 hex digits, to sort as text. It is not replicated, so
+            # another node may have used the same number, and we skip keys that are taken.
             self._serial = (self._serial + 1) % 16**8
             if (key := f"@{self.transaction.store.now_ms:x}{self._serial:08x}") not in self:
                 return key
@@ -295,7 +296,8 @@ class TimerTable(StoredDict):
     def checked(self, timer: Timer) -> Timer:
         """Check a timer that a migration's converter returns, and make its arguments plain data.
 
-        Raises CommandError if its write would refuse or misread them.
+        Raises CommandError if its write would refuse or misread them. An empty list of arguments
+        is not checked here.
         """
         if not isinstance(timer, Timer):
             raise CommandError(f"it must return a Timer, not {type(timer).__name__}")
@@ -366,6 +368,7 @@ class TimerTable(StoredDict):
             pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
             timer.due, timer.failures = self._now + pause, timer.failures + 1
             timer.error = error
+            # The pause is a delay, so even a timer that was set with `at` now gets a clock.
             timer.clock = self._clock
             if len(encode(timer)) > ITEM_BYTES_MAX:  # the failure must still count
                 timer.error = ""
@@ -380,7 +383,7 @@ class TimerTable(StoredDict):
                 # If the command stores this record, its unknown fields must be stored too.
                 self.transaction.note_unknown(form, timer.arguments[at], arguments[at])
             check_finished(self._functions[timer.command](machine, *arguments))
-        # To the leader, this error means an outage, so it would retry the timer at once. As a
+        # The scheduler takes Unavailable for an outage, and would retry the timer at once. As a
         # CommandError, it counts as a failure, and the timer is postponed.
         except Unavailable as refusal:
             raise CommandError(str(refusal)) from refusal

@@ -189,10 +189,11 @@ class MachineExecutor(Executor):
         transaction = self._transaction
         name = words[0]
         find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
+        # The method may read `node.data`, but gets its containers as copies, made by `copied`.
+        # `end_machine_write` raises RuntimeError if the method has changed one of those.
         transaction.tracker.begin_machine_write(copied)
         try:
-            # The only call that is no write is the step that switches a machine to its next
-            # version.
+            # The only call that is not in `writes` is the switch, COMPUTED_STEP.
             if find is None:
                 answer: object = self._get_steps().compute_switch(words)
             elif self._watches_unknown:
@@ -271,7 +272,8 @@ class MachineExecutor(Executor):
         """Clean up after an interrupted call, and make `error` its result."""
         self._transaction.captured = None
         self._transaction.end()  # the interruption may have struck while it cleaned up
-        # We cannot know whether `_compute` has got as far as ending the write itself.
+        # `_compute` may have ended the write already, but a second call is safe. It raises
+        # RuntimeError if the method has changed a copy from `node.data`; we report `error` instead.
         with contextlib.suppress(RuntimeError):
             self._transaction.tracker.end_machine_write()
         return error_result(error, pack_error(error))

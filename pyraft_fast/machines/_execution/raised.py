@@ -64,7 +64,7 @@ def _text(data: bytes) -> str:
 def pack_error(error: RaftException) -> bytes:
     """Encode the error that a caller is to get."""
     cause = error.__cause__ if type(error) is HandlerError else None
-    raised = error if cause is None else cause  # a program's exception may have no truth value
+    raised = error if cause is None else cause  # not `or`: an exception may be falsy
 
     line = "ERR (no text)"
     message = "(no text)"
@@ -115,11 +115,15 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
     line = _text(sent.line)
     message = _text(sent.message)
     details = f"{CODE} {sent.details.decode()}"
+    # The plain error, for when nothing is rebuilt. TryAgain stands in for all classes in
+    # SURELY_NOT, and keeps their promise that the command has not run.
     error: Any = TryAgain(message) if sent.is_retryable else ReplyError(line)
 
     # If rebuilding fails, the plain error will do. To raise on one node would make the nodes
     # differ.
     with contextlib.suppress(Exception):
+        # `read_details` parses a client's error line, so we wrap the details in one. `read` is a
+        # `Details`, or None if there is nothing to rebuild.
         read = read_details(ReplyError(details), unpack_object)[1] if is_awaited else None
         raised = read and _rebuild(read, sent)
         if read and sent.is_wrapped:

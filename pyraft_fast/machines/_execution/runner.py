@@ -176,8 +176,11 @@ class CommandRun:
         """Call `admit`, unless its last verdict still holds.
 
         Each change of the catalog entry stores a new object, so comparing identities is enough.
+        Returns whether `admit` has assigned the version in this command.
         """
         entry = get_untracked(self.catalog, self.machine_name)
+        # Without an entry, `admit` must run every time: the version that it assigns is dropped with
+        # any command that is not committed.
         if entry is not None and entry is self.admitted_entry and name == self.admitted_name:
             return False
         has_changed = self.admit(name)
@@ -231,6 +234,7 @@ class CommandRun:
             if shown is not loop:
                 set_loop(loop)
 
+        # `write` and `dry_run` check the bindings themselves, after `settle`.
         if not self.transaction.is_write:
             self._check_bindings(self.fields)
 
@@ -321,6 +325,7 @@ class CommandRun:
         transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
+            # For a computed write the executor does this, but a dry run does not pass through it.
             transaction.tracker.begin_machine_write(copied)
             try:
                 value = self.answer(self.call(words))
@@ -365,6 +370,7 @@ class CommandRun:
             if not self._grant_loop(error):
                 raise
         finally:
+            # Unlike `write`, we need not reset `is_open` first: `begin` tolerates an open read.
             transaction.end()
         return self.read(words)
 
@@ -440,6 +446,8 @@ class VersionSwitch:
         entry = get_untracked(self._catalog, self._machine_name)
         if entry is None or entry is not self._active_entry:
             self._follow_catalog(entry)
+        # `conflict` says why this program cannot use the stored state. `refusal` may still return
+        # None, if the conflict concerns another version than the active one.
         if self._run is None or self._lineage.conflict:
             error = self._lineage.refusal(self._name)
             if error is not None:
