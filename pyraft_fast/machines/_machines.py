@@ -304,7 +304,7 @@ class Machines:
         if lineage is None:
             # The node lacks that machine, so this raises the ConfigError that says how to add it.
             return self.find(kind)
-        wanted = kind.machine_version or 1
+        wanted = kind.machine_version or 1  # a class that states no version has version 1
         transaction = self._transaction
         try:
             # This raises if the active version is newer than `wanted`, or older than the caller can
@@ -367,20 +367,21 @@ class Machines:
         release = lineage.newest
 
         def admit(name: str) -> bool:
-            """Raise unless the newest class can read the state now."""
+            """Raise unless the newest class can read the state now. See `CommandRun`."""
             if patience is not None and lineage.active < release.version:
-                machine.wait(*patience)
+                machine.wait(*patience)  # raises NothingYet, which `waiting` turns into a `Wait`
             # `converting` names the tables whose converted items are not all in place yet.
             is_converting = patience is None and bool(lineage.entry.converting)
 
-            # `conflict` is a text that says why this program cannot use the stored state, whose
-            # version is `lineage.version`. If that is an earlier one, so is the class at fault.
+            # `conflict` says why our class for the stored version, `lineage.version`, cannot use
+            # the state. If that version is an earlier one, the text is not about the newest class.
             has_conflict = lineage.conflict and lineage.version >= release.version
             if lineage.active != release.version or has_conflict or is_converting:
                 raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
             if patience is None and release.awaits_defaults():
                 raise TryAgain(f"{lineage.name} is still waiting for the default of a new field")
-            # If the catalog has no entry yet, this notes the version among the machine's fields.
+            # If the catalog has no entry yet, this sets the hidden field VERSION for the length of
+            # the read, and returns whether it did.
             return lineage.stamp(release)
 
         # A command without parameters, whose result is passed on unencoded, and which may wait.
@@ -389,12 +390,12 @@ class Machines:
             machine,
             look.__name__,
             look,
-            [],
-            [],
-            None,
-            None,
+            [],  # kinds
+            [],  # readers
+            None,  # more
+            None,  # form
             lambda words, nothing: waiting(lineage, run, None, words, nothing),
-            True,
+            True,  # may_wait
             admit,
         )
         return lambda: run.read([look.__name__])

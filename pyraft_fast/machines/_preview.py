@@ -1,6 +1,6 @@
 """A machine's state as the status page shows it: one page of one dict, as rows of texts.
 
-Secrets are hidden before a value becomes text. The cost depends only on the items that are shown.
+Secrets are hidden before a value becomes text. Only the items that are shown are decoded.
 
 A *part* is one of the machine's dicts, or all of its other fields together. The result of `preview`
 looks like this:
@@ -140,6 +140,8 @@ class Redactor:
     def __init__(self, release: Release, form: ValueType, name: str) -> None:
         self._methods = release.shape.methods
         self._form = form
+        # `holds_secret` does not look into records. It finds secrets that have no field name to
+        # hide them by, as in `list[SecretStr]`, so the whole value must go.
         self._hides_all = holds_secret(form.codec) or bool(SECRET_NAME.search(name))
 
         # `release.secrets` names the secret parameters and fields of the whole machine.
@@ -192,6 +194,7 @@ class Redactor:
 
     def _hidden(self, data: Any) -> Any:
         """Copy plain data, with REDACTED for each entry that has a secret name."""
+        # Each element takes at least one character, so no cell can show more than we copy.
         if isinstance(data, list | tuple | set | frozenset):
             return [*map(self._hidden, islice(data, ITEM_LENGTH_MAX))]
         if not isinstance(data, dict):

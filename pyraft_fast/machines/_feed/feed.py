@@ -80,7 +80,7 @@ class StateCopy:
 class FeedListener(Protocol):
     """Hears of each change at once, in the thread that applies the log.
 
-    Several worker processes may share one node. It uses this to update their copies of the state.
+    A node that several worker processes share uses a listener to update their copies of the state.
     """
 
     def changed(self, view: StoreView) -> None: ...
@@ -185,7 +185,8 @@ class Feed:
         A reader that woke at a command's first change would take the GIL from the command, and go
         back to sleep before its second.
         """
-        # The node calls the keys of this dict after those entries. Without it, we wake at once.
+        # `deferred` is a dict only while the node applies a slice of the log, after which it calls
+        # each key once. If no reader waits, there is nothing to put off.
         deferred = self._store.changes.deferred
         if deferred is not None and self._waiting:
             deferred[self._wake_now] = None
@@ -241,6 +242,7 @@ class Feed:
     def keep(self) -> None:
         """Buffer changes from now on, even if there is no reader yet."""
         self._transaction.feed = self
+        # A follower then asks to hear of each commit at once, so that readers do not lag.
         self._store.changes.has_feed = True
 
     def whole(self, machine: Machine) -> StateCopy:
@@ -266,12 +268,14 @@ class Feed:
         return whole
 
     def _switch_on(self) -> None:
+        """Start buffering if need be. Unlike `keep`, this marks earlier changes as missing."""
         if self._transaction.feed is None:  # safe, because we are between two entries
             self.keep()
             self.replaced()
 
     def _freeze(self, view: StoreView) -> FrozenItems:
         frozen = self._frozen.get(view.store_name)
+        # Each version of a class has its own view of the store, and a copy decodes with its view.
         if frozen is None or frozen.view is not view:
             frozen = self._frozen[view.store_name] = FrozenItems(view)
         return frozen

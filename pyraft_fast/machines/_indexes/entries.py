@@ -57,7 +57,7 @@ NUMERALS: Final = (Number, IPv4Address, IPv4Network, IPv6Address, IPv6Network)
 # A cursor names the class of each value, and may name only these.
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
 # For each kind of field, a value as `comparable` would give it. The first byte of its sort key is
-# the one that a bound for that field must have.
+# the one that a bound for that field must have. Kinds that are not listed sort as strings.
 EXAMPLES: Final[dict[type, Any]] = {
     **dict.fromkeys((int, bool, kinds.DecimalType, kinds.UUIDType), 0),
     **dict.fromkeys((kinds.DateTimeType, kinds.TimeDeltaType), timedelta()),
@@ -205,6 +205,8 @@ def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
         return codec
     if type(codec) is ItemsCodec:
         return ItemsCodec(list, projection(codec.item, paths))
+    # A foreign union, such as `Tagged`, has its own way to tell its alternatives apart, so it is
+    # decoded whole.
     if isinstance(codec, Choice) and not codec.is_foreign:
         return Projected(codec, paths)
     if not isinstance(codec, RecordCodec) or codec.is_array:
@@ -245,9 +247,9 @@ def watched_fields(paths: list[tuple[tuple[str, ...], int]]) -> dict[str, Any] |
 class Gap(NamedTuple):
     """The known part of the position of an item that this release cannot read in full."""
 
-    prefix: bytes  # the sort keys of the fields before the first unknown one
+    prefix: bytes  # the sort keys of the fields before the first unknown one or list
     known_fields: int
-    is_label: bool  # `Column.is_label` of the first unknown field
+    is_label: bool  # `Column.is_label` of the first field that `prefix` lacks
 
 
 class Layout:
@@ -327,6 +329,7 @@ class Layout:
     def place(self, fields: list[Any]) -> bytes:
         """The sort keys of a cursor's fields. Raises ValueError or TypeError."""
         keys = [*map(sort_key, fields)]
+        # An index by key has `kinds` for its bounds, but no columns: its cursors have only a name.
         expected = self.kinds[: len(self.columns)]
         if any(key != NONE and key[0] != kind for key, kind in zip(keys, expected, strict=True)):
             raise ValueError(fields)

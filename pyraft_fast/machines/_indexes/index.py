@@ -194,11 +194,13 @@ class Index(Generic[V]):
         """
         if value is None:
             return None
+        # As a bound, `("ann", None)` would match all of Ann's items, and `()` every item. A
+        # replayed write skips this check, since it must get the result of earlier releases.
         if isinstance(value, tuple) and not self._order.is_replayed:
             fields_left = self._order.fields_for_get() - len(self._equal)
             if not 0 < len(value) <= fields_left or any(field is None for field in value):
                 return None
-        # To a query, None means "no bound". That is why it had to be ruled out above.
+        # A bound of None means no bound, so `get()` gives the subscript's first item.
         bound = None if value is ... else value
         matches: list[V] = self._query(bound, bound).values(False, 1, 0)
         return matches[0] if matches else None
@@ -271,6 +273,7 @@ class Order:
     def __init__(
         self, table: StoredDict, fields: tuple[str, ...], unique: bool = False, name: str = ""
     ) -> None:
+        # All versions of a class share the list `views`, but each needs its own indexer.
         known = [view for view in table.views if isinstance(view, Indexer) and view.table is table]
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields, table.names), unique, name)

@@ -234,8 +234,8 @@ class Indexer(View):
         """
         try:
             return self.entries_from(index, name, self.indexed_part_of_copy(value))
-        except TypeError:  # as for a number of numpy
-            if self.is_replayed():
+        except TypeError:
+            if self.is_replayed():  # it must fail as it does on nodes with an earlier release
                 raise
         part = self.part_of_stored(name, self.table.form.keep(value))
         return self.entries_from(index, name, part)
@@ -250,6 +250,7 @@ class Indexer(View):
 
         # Either way of decoding can fail where the other works. The projection fails if a default
         # needs a field that it skips, and the whole value fails if any field is unreadable.
+        # Decoding runs the program's code, so even a `sys.exit()` there must not escape.
         self._notes.lacks_generated = self._has_failed = self._is_irregular = False
         try:
             return self._read(stored, self._reads_all)
@@ -276,6 +277,8 @@ class Indexer(View):
 
     def _has_same_fields(self, name: str, old: Any, new: Any) -> bool:
         """Whether the bytes alone show that an item keeps its entries."""
+        # A saved part may depend on more than the picked bytes. With an indexed property, which can
+        # read any field, every item has one.
         if self._saved_parts and name in self._saved_parts:
             return False
         picked = self._picked(old)
@@ -416,8 +419,7 @@ class Indexer(View):
 
             end = self.end_of(name)
             for index in self.indexes:
-                # This computes the entries of both parts, removes the old ones and adds the new
-                # ones.
+                # Remove the entries of the part `before`, and add those of `after`.
                 index.sorted.replace(index.layout.steps, index.layout.list_path, before, after, end)
 
     def _warn_failed_property(self, name: str) -> None:
@@ -460,8 +462,11 @@ class Indexer(View):
                 for name in index.gaps:
                     table.fetch(name)
 
-        # An item that lacks a generated default is sorted by a value that this node has made up.
-        # So the command gets TryAgain until the default is stored, unless it runs in the pipeline.
+        # An item that lacks a generated default is sorted by a value that this node has made up. So
+        # the command gets TryAgain until the default is stored. Only a write in the pipeline, which
+        # has an `overlay`, may go on, since no other node repeats it. `_incomplete` has the items
+        # that we found lacking, `is_incomplete` says that the catalog still expects such items, and
+        # `has_generated` that the values' type has such a default.
         lacks_default = self._incomplete and table.is_incomplete and table.value_codec.has_generated
         if lacks_default and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.store_name}")

@@ -110,9 +110,9 @@ class OwnChanges:
             layer.drop(name)
             return
         elif name in layer.items or name not in table.changes:
-            # The item is gone. We hide it now if we know its entries already, or if the command has
-            # not removed it, so that it does not belong in `removed`.
-            # `...` stands for no item, and gives no entries.
+            # The item is gone, and `...` gives no entries. If the layer has the item, its entries
+            # below are known, so hiding it is cheap. If `changes` lacks it, it has expired or never
+            # existed, as when a failed `self.other` call had added it.
             part = ...
         else:
             layer.removed.add(name)

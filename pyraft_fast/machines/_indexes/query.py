@@ -130,11 +130,14 @@ class Query:
         kinds = layout.kinds
         prefix = b""
         parts = equal + (tuple(bound) if isinstance(bound, tuple) else (bound,))
+        # `(None,)` means neither a subscript nor a bound, which every index by key allows.
         if layout.is_by_key and parts != (None,):
             self._check_key_range()
 
         for at in range(len(parts)):
             part = parts[at]
+            # In a subscript, None is a value to match. In a bound, it leaves the remaining fields
+            # open. Only a bound can have parts left over, as `Index` checks a subscript's length.
             if at == len(columns) or (part is None and at >= len(equal)):
                 if bound is not None:
                     self._refuse_unused(parts, at)
@@ -184,7 +187,7 @@ class Query:
         return not transaction.rules.refuses_unusable_bounds and transaction.is_replicated_write()
 
     def _standard(self, bound: Any) -> Any:
-        """Turn a number of numpy into Python's."""
+        """Turn a number of numpy into Python's, unless the write must act as at an old level."""
         if self._indexer.is_replayed():
             return bound
         return standard(bound)

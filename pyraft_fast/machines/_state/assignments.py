@@ -35,7 +35,8 @@ class AssignedDict:
         return getattr(self.plain, name)
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        # Another value is a new item, which does not inherit the expiry.
+        # Any other object is a new item, which does not inherit the expiry. Unlike in a stored
+        # table (`expiry.keeps_expiry`), that includes the result of `+= 1`.
         if self.ttls and self.plain.get(key) is not value:
             self.ttls.pop(key, None)
         self.plain[key] = value
@@ -112,6 +113,7 @@ class Assignments:
 
     def assign(self, store_name: str, attributes: dict[str, Any], name: str, value: Any) -> None:
         """Let a machine's attribute name another dict."""
+        # After the command's first assignment, the attribute may no longer name the table.
         table = self._places[store_name][0] if store_name in self._places else attributes[name]
         # Replacing a dict depends on all its items. This also joins the table to the transaction.
         table.walk()

@@ -47,7 +47,7 @@ class ImplicitField:
         if transaction is None or not transaction.is_open:
             return self.default
         value = machine._fields.fetch(self.name)
-        return self.default if value is GONE else value
+        return self.default if value is GONE else value  # GONE: no write has assigned it
 
     def fits(self, value: Any) -> bool:
         """Whether a value has the field's type. An int also fits a float."""
@@ -99,6 +99,8 @@ def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
 
     # Setting a cached property only fills a cache, so it is treated as in a read.
     is_write = transaction.is_write and not isinstance(declared, functools.cached_property)
+    # An instance attribute, as from `__init__`, hides the field, so nobody would see a stored
+    # value.
     is_field = isinstance(declared, ImplicitField) and name not in own and declared.fits(value)
     if is_write and is_field:
         machine._fields.assign(name, value)
@@ -162,6 +164,7 @@ def bindings_of(machine: StateOwner) -> list[tuple[Any, Any, str, Any]]:
     names = [name for name, value in vars(kind).items() if type(value) is Field]
     names += [name for name, value in vars(machine).items() if isinstance(value, StoredDict)]
     places = [(owner, name) for owner in (machine, kind) for name in names]
+    # An instance attribute may hide an implicit field, so we watch those only in the class.
     places += [(kind, name) for name, value in vars(kind).items() if type(value) is ImplicitField]
     return [(owner, vars(owner), name, vars(owner).get(name, MISSING)) for owner, name in places]
 

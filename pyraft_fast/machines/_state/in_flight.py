@@ -100,8 +100,8 @@ class InFlight:
         """Hide the changes in flight again, and return how the batch depends on time.
 
         The result says whether its calls dealt with any deadline, and when the first item that they
-        saw alive expires, or 0. The log entry gets its timestamp only later. If other items are
-        alive by then, all nodes must skip it, and the batch runs again.
+        saw alive expires, or 0. The log entry gets its timestamp only later. If that item has
+        expired by then, all nodes must skip the entry, and the batch runs again.
         """
         self._transaction.overlays = None
         is_timed = False

@@ -1,4 +1,4 @@
-"""The objects that later packages attach to a transaction or to a view of a store.
+"""The objects that other packages of `machines` attach to a transaction or to a store's view.
 
 Those packages import this one, so we know their objects only by protocols. Each names the real
 class, which documents the methods.

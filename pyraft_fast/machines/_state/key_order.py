@@ -46,7 +46,8 @@ class KeyOrder:
         for name in chain(table.removed, changes):
             if (name in table.removed or changes[name] is None) and table.was_there(name):
                 self._gone[name] = 0
-        # Mutable values are not encoded yet. They are in `held`, and in `set_names` if assigned.
+        # Mutable values are not encoded yet. They are in `held`, and in `set_names` if assigned. A
+        # value that was only fetched adds no key, so without `set_names` we can skip `held`.
         candidates = {**changes, **table.held} if table.set_names else changes
         for name in candidates:
             if name not in changes or changes[name] is not None:
@@ -73,7 +74,7 @@ class KeyOrder:
         return self._stored_count - len(self._gone) + len(self._new)
 
     def names(self, backwards: bool) -> Iterator[str]:
-        """The names of all items as of this moment, oldest first."""
+        """The names of all items as of this moment, oldest first unless `backwards`."""
         old, new = self._old_names(backwards), self._new_names(backwards)
         return chain(new, old) if backwards else chain(old, new)
 
