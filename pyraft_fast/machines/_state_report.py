@@ -78,6 +78,7 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
             for field in fields
         }
 
+    # During a rollout, this raises TryAgain until the state fits the newest class.
     shown = reading(shape.kind, state)()
     # This is the first page of one dict, and more pages follow.
     if len(words) == 3 and shown[fields[0]].get("next"):
@@ -106,7 +107,7 @@ def _stored(lineage: Lineage, attribute: str) -> dict[str, Any]:
     is_known = lineage.is_recorded(lineage.newest) and not entry.removed and is_complete
     if not (is_known and traits.is_shown_as_stored and table.names.kind in (str, int)):
         return {}
-    if _secret_commands(table):
+    if _secret_commands(table):  # the backup has the arguments that `_table` would mask
         return {}
     is_raw = table.form.is_simple
     return {"stored": {"title": table.store_name, "serial": entry.serial, "is_raw": is_raw}}

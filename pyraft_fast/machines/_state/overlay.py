@@ -75,8 +75,9 @@ class Overlay:
         self.until_ms = 0
         self._unwalked = None
 
-        # Items expire without a call that would notify us, so the count may be stale near a
-        # deadline. `earliest_ms` may be stale too, since `retire` does not raise it.
+        # Items expire without a call that would notify us, so the count in `growth` may be stale
+        # near a deadline. That deadline may also be gone, since `retire` leaves `earliest_ms` as it
+        # is. So we compute both afresh.
         if self._is_near or self._has_near_deadline():
             self._unseen.pop(None, None)  # `growth` starts over
             self.earliest_ms = 0
@@ -215,7 +216,9 @@ class Overlay:
         names: Iterable[str] | None = self._unwalked
         if names is None:
             # This is the batch's first walk. While `earliest_ms` is far away, it can stand for all
-            # deadlines in flight. Later walks need only look at those that were set since.
+            # deadlines in flight: a limit that is too early at worst repeats the batch. Once it is
+            # near, it may have passed, so we look at each deadline. Later walks need only look at
+            # those that were set since.
             names = self.deadlines if self._has_near_deadline() else ()
             if self.earliest_ms != 0:
                 self._is_ahead(self.earliest_ms)

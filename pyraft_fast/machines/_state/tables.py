@@ -138,8 +138,9 @@ class StoredFields(StoreView):
     def set_field(self, name: str, value: Any) -> None:
         """Set a field.
 
-        None counts as a removal. So if the write assigns a record afterwards, that record does not
-        inherit the unknown fields of the old one.
+        None is stored, but also noted in `removed`. So if the write assigns a record afterwards,
+        that record does not inherit the unknown fields of the old one. Only a write with an
+        overlay tracks unknown fields.
         """
         self.assign(name, value)
         if value is None and self.overlay is not None:
@@ -225,13 +226,15 @@ class StoredDict(StoreView):
     def check_write(self, name: str) -> None:
         """Also check a new key against its type and constraints."""
         StoreView.check_write(self, name)
+        # A loop notices a new key through `resizes`. Without a loop, we spare the lookup.
         if self.is_iterated and not self.has(name):
             self.resizes += 1
 
-        # A key that cannot be decoded from its name would break every later loop over the table.
+        # A key that cannot be decoded from its name would break every later loop over the table. A
+        # tuple of plain strings and ints needs no such check.
         if name == self._plain_name:
             return
-        # We check that only in the write pipeline, where one node decides for all.
+        # We check the round trip only in the write pipeline, where one node decides for all.
         checks_round_trip = not self.names.is_simple and self.transaction.captured is not None
         if (checks_round_trip or self.names.has_limits) and not self.has(name):
             try:
@@ -240,7 +243,9 @@ class StoredDict(StoreView):
                     is_legacy = not self.transaction.rules.has_exact_values
                     # This encodes the key only to check its constraints.
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
-                # A key with several valid spellings, like a Decimal, may come back in another one.
+                # A key with several valid spellings, like a Decimal, may come back in another one,
+                # and `Spellings` still finds it. With `has_changing_text` that would fail, because
+                # the canonical name is then just `names.name(key)`.
                 has_one_name = (
                     self.spellings is None
                     or self.names.traits.has_changing_text
@@ -255,7 +260,7 @@ class StoredDict(StoreView):
                 ) from None
 
     def remove(self, name: str) -> None:
-        """Also tell the loops over the table."""
+        """Also count the resize, so that a running loop warns and skips the removed key."""
         StoreView.remove(self, name)
         self.resizes += 1
 
@@ -414,7 +419,7 @@ class StoredDict(StoreView):
             self.enter()
         if (self.deadlines or self.has_deadlines()) and self.deadline_of(name) is not None:
             self._assign_expiring(name, value)
-        # The fast path below does not maintain these two.
+        # Only `assign` drops the item's entry in `deadlines`, and moves a removed item to the end.
         elif self.deadlines or self.removed:
             self.assign(name, value)
         elif self.is_simple and type(value) is self.kind and storable(value):
@@ -682,7 +687,7 @@ class StoredDict(StoreView):
         self.unstated.discard(name)
 
     def capture(self, captured: list[StoreChange]) -> None:
-        """Also warn about an assignment that has decided an expiry, once for each command."""
+        """Also warn about an assignment that has decided an expiry, once per command name."""
         StoreView.capture(self, captured)
         command = self.transaction.command
         if not self.unstated or command in self.warned_commands:
@@ -705,6 +710,7 @@ class StoredDict(StoreView):
 
         store = self.transaction.store
         is_too_long = seconds is not None and seconds > EXPIRY_SECONDS_MAX
+        # A write in an old log must give the result that it had without this cap.
         if is_too_long and self.transaction.rules.computes_writes:
             seconds = EXPIRY_SECONDS_MAX  # `sys.maxsize` or infinity for "never"
         ms = None if seconds is None else max(0, round(seconds * 1000))

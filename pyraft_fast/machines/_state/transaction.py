@@ -169,8 +169,8 @@ class MachineTransaction:
         self.captured: list[StoreChange] | None = None
 
         # Unknown fields are rare, so a write tracks its records only once it has met such a field.
-        # It must then know the records that it has fetched so far. `fetched` has those which no
-        # view holds, each with its type.
+        # The tracker must then learn of the records fetched so far. `fetched` collects them, each
+        # with its type. Held ones are added only when they leave `held`, or when tracking begins.
         self.unknown = UnknownFields()
         self.has_unknown = False  # whether the running write has met any
         self.fetched: list[Any] = []
@@ -339,7 +339,8 @@ class MachineTransaction:
     def may_change(self) -> bool:
         """Whether the caller may change the state: it is a write, in that write's own thread.
 
-        A thread that a write has started could outlive it, and change the next write's data.
+        A thread that a write has started could outlive it, and change the next write's data. We
+        check that only while changes are captured, since only those writes set `thread`.
         """
         return self.is_write and (self.captured is None or self.thread == get_ident())
 
@@ -404,7 +405,9 @@ class StoreView:
         self.key: Any = store_name
         self.alone = (self,)  # spares most commands a new tuple for `transaction.parts`
         self.overlay: Overlay | None = None  # while a call in the write pipeline uses this store
-        self.remembered: set[int] = set()  # the ids of the values that `remember` has kept
+        # The ids of the values that `remember` has kept. `own_changes` tells by reference counts
+        # whether the command still has a value, and must allow for that extra reference.
+        self.remembered: set[int] = set()
         # These two follow the running command's changes, once it has needed them.
         self.own_changes: IndexedChanges | None = None  # for the table's indexes
         self.key_order: KeyOrder | None = None
@@ -447,7 +450,7 @@ class StoreView:
             return None
 
     def with_first_defaults(self, name: str, stored: Any) -> Any:
-        """Fill in the fields that a value lacks, if this class has changed their first default."""
+        """Give absent fields the default with which they were added, if it has changed since."""
         if self.first_defaults is None or stored is None:
             return stored
         return self.first_defaults.completed(self.form_of(name), stored)
@@ -549,6 +552,7 @@ class StoreView:
                     (self.store_name, name), form, stored
                 )
             elif form.is_fixed and form.has_records and self.transaction.keeps_fetched:
+                # An immutable value is never held, so `track_unknown` can find it only here.
                 self.transaction.fetched.append((form, value))
 
         if not form.is_fixed and not self.transaction.is_snapshot:
@@ -568,6 +572,7 @@ class StoreView:
         """
         if self.own_changes is not None:
             self.own_changes.note_change(name)
+        # `key_order` cannot undo an assignment or a removal, so it is rebuilt when next needed.
         if self.edits != edits:
             self.key_order = None
 
@@ -632,6 +637,8 @@ class StoreView:
         self.check_write(name)
         self.remember(name)
         savepoint = self.transaction.savepoint
+        # New items join the table in the order of `held` or `changes`. If this removal is undone,
+        # the item must get its place there back.
         if savepoint is not None and (name in self.set_names or name in self.changes):
             savepoint.note_order(self.held if name in self.held else self.changes)
 
@@ -801,6 +808,7 @@ class StoreView:
             self.removed.update(self.data)  # so that `take` reports each of them
             self.changes.update(dict.fromkeys(filterfalse(kept.__contains__, self.data)))
         if flushes:
+            # With True, `flush` frees the items in the background.
             transaction.databases.change(
                 self.store_name, "machines", lambda store: store.flush(True)
             )
@@ -828,7 +836,7 @@ class StoreView:
             if stored is None:
                 store.delete(name)
             elif self.held and name in self.held and name not in self.set_names:
-                data.keep(name, stored)
+                data.keep(name, stored)  # sets the value, and leaves its deadline
             else:
                 if self.removed and name in self.removed:
                     store.delete(name)

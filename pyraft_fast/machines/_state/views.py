@@ -1,8 +1,8 @@
 """Lookup structures that each node derives from a table for itself.
 
 A view is not replicated and not in snapshots. After a start or a migration the node builds it
-between commands, and a write that needs it sooner builds the rest. So the result of a command
-never depends on how far a node has come.
+between commands, and a write that needs it sooner builds the rest. So the result of a write never
+depends on how far a node has come. A read does the same, or gets TryAgain if the table is large.
 """
 
 from __future__ import annotations
@@ -135,6 +135,7 @@ class View:
                 raise NeedsServingThread
             self.start()
             is_large = len(table.data) > thresholds.read_indexed_items_max
+            # `wake` is None if nothing runs background jobs, as in a migration's child process.
             if is_large and not table.transaction.is_write and table.store.background_jobs.wake:
                 error = TryAgain(f"this node is still indexing {table.store_name}")
                 raise table.transaction.deferred(error)
@@ -221,6 +222,8 @@ class Spellings(View):
         if table.transaction.looks is not None:
             table.transaction.looks.append(table.key)
 
+        # The command may have set the item under a spelling that it asked for earlier. Neither the
+        # store nor the overlay has that name yet, so we remember all that it has asked for.
         asked = self.asked.setdefault(canonical, {canonical})
         asked.add(name)
         if table.overlay is not None and table.overlay.items:

@@ -133,6 +133,7 @@ class AnswerInRollout(Answer[R_co]):
         self.packages = packages
 
     def _adapt(self, error: BaseException) -> None:
+        # A HandlerError wraps the exception that the program's code has raised.
         cause = error.__cause__ if isinstance(error, HandlerError) else None
         kind = type(error if cause is None else cause)
 

@@ -143,7 +143,9 @@ class ArgumentIntake:
         form = self._form
         if form.traits.has_validators:
             return True
-        if self._has_hooks and not is_typed:  # a hook may set a field to the time of day
+        # A hook may set a field to the time of day. It cannot change a Python caller's record,
+        # which has been through the hook already: the node runs it only on a copy.
+        if self._has_hooks and not is_typed:
             return True
 
         # A time in a named zone, such as Europe/Paris, must be prepared too. Earlier releases of

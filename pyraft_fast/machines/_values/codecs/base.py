@@ -90,7 +90,7 @@ class Codec:
 
         Before it is stored, we convert it to the declared type by encoding it and reading it back,
         which raises if it does not fit. An argument or answer goes as it is, since its receiver
-        does that.
+        does that. A local answer is never encoded, so it is copied here instead.
         """
         if purpose.is_strict:
             strictly = LEGACY_STORE if purpose.is_legacy else STORE

@@ -103,6 +103,7 @@ class Choice(Codec):
 
     def lower_unlisted(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value that is not an instance of any of the union's record classes."""
+        # We could not choose a tag for a record of another class.
         if self.tags and models.is_record(type(value)):
             raise TypeError(f"{type(value).__name__} is not a member of the declared union")
         codec = self.member(value)
@@ -161,7 +162,8 @@ class Choice(Codec):
     def _tagged(self, codec: Codec, data: Any, value: Any) -> Any:
         """Add the tag to a record's data, if it needs one. A struct has added its own already.
 
-        `data is value` if the record's codec has passed the object through unchanged.
+        `data is value` if the record's codec has passed the object through unchanged, as it may
+        for an instance of a subclass in an answer.
         """
         tag = self.tags.get(codec)
         if tag is None or TAG not in tag or not (data is value or isinstance(data, dict)):

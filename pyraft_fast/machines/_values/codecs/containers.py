@@ -1,8 +1,10 @@
 # cython: wraparound=False
 """The codecs of lists, sets, tuples and dicts.
 
-Most of the care here goes into keys and the elements of sets. Two that differ must never come back
-as one, since an item would vanish in silence.
+Most of the care here goes into keys and the elements of sets. If two that differ came back from
+the state as one, an item would vanish in silence. `check_keys` refuses to store such keys, and
+`lift` refuses to load keys or elements with parts that have become equal. Arguments, answers and
+sets of scalars are not checked.
 """
 
 from __future__ import annotations
@@ -75,6 +77,7 @@ class ItemsCodec(Codec):
         return shaped_like(value, items)
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        # Only lists and tuples go straight out. A set, for example, needs `lower` to sort it.
         if type(value) is not self.cls or not self._is_sequence:
             Codec.write(self, value, out, purpose)
             return
@@ -137,8 +140,9 @@ class ItemsCodec(Codec):
         if not purpose.is_stored or isinstance(self.item, Scalar):
             return False
 
-        # With unknown fields, we assume that those were the difference. Otherwise we compare the
-        # data, unless a new value is being stored, such as a list that stands in for the set.
+        # `has_unknown` says that this pass has met an unknown field, in this set or before it. We
+        # then assume that such a field was the difference. Otherwise we compare the data, except in
+        # a strict pass. That converts a new value, so no stored element can be lost.
         if purpose.has_unknown:
             return True
         return not purpose.is_strict and len({*map(encode, data)}) > len(container)
@@ -313,8 +317,9 @@ class MapCodec(Codec):
             return to_json(data)
 
         if purpose.is_call and (data is None or isinstance(data, (float, bool, tuple))):
-            # The arguments in the log cannot have such keys, so we send their text. That is safe
-            # only if it reads back as the same key: in `float | str`, "1.5" would stay a string.
+            # A dict in the log can have only str, int or bytes keys, so we send this key's text.
+            # That is safe only if it reads back as the same key: in `float | str`, "1.5" would stay
+            # a string. Such a key is left as it is, for the log's encoder to refuse.
             text = repr(data) if isinstance(data, float) else to_json(data)
             try:
                 return text if self._lift_key(text, CALL) == key else data
@@ -337,7 +342,8 @@ class MapCodec(Codec):
 
     def _lift_key(self, key: Any, purpose: Purpose) -> Any:
         if type(key) is str and self._has_parts and key.startswith(("[", "{")):
-            # Leaves inside JSON are spelled as in a call, even if the dict itself is stored.
+            # JSON has turned leaves such as bytes into text. CALL converts those back, whereas a
+            # pass for the state or an answer would not decode their base64.
             is_data = purpose.is_stored or purpose.is_answer
             return self._key.lift(from_json(key), CALL if is_data else purpose)
         if type(key) is str and self._escapes_null and purpose.is_call:
@@ -346,8 +352,9 @@ class MapCodec(Codec):
 
 
 def needs_null_escape(codec: Codec) -> bool:
-    """Whether a type has None and texts, so that the name "null" could stand for either."""
+    """Whether the text "null" could mean either None or a string, for a key of this type."""
     is_optional = isinstance(codec, Scalar) and codec.allows(kinds.NoneType)
+    # CustomType marks a type that pydantic writes, whose data may be a string too.
     return is_optional and codec.bare.allows(kinds.StrType, kinds.CustomType)
 
 

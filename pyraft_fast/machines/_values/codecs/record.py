@@ -210,7 +210,8 @@ class RecordCodec(Codec):
         """Lower the fields of a dict or of another class, such as an earlier version of this one.
 
         Raises TypeError if it has a field that we lack and also lacks one of ours. That suggests a
-        typo or a rename, after which a default would silently replace the real value.
+        typo or a rename, after which a default would silently replace the real value. A model with
+        `has_extras` is exempt, since it may hold more than its declared fields.
         """
         entries = records.fields_in(value)
         unused = {*entries} - {*self.tag, TAG}
@@ -328,6 +329,7 @@ class RecordCodec(Codec):
 
         In that case the reader stays where it was. `head` is a result of `head_with`.
         """
+        # Only `lift` reports a record to the carrier, and checks a new value or an argument.
         if self.is_recursive or purpose.carrier is not None or purpose.is_strict or purpose.is_call:
             return None
         start = source.position
@@ -432,6 +434,7 @@ class RecordCodec(Codec):
         if purpose.carrier is not None:
             # `_lift_fields` reuses only the data that have exactly the known fields.
             purpose.carrier.lifted(self, record, {} if fields is data else self.unknown_in(data))
+        # In a call, even a model without extras must learn from GIVEN which fields are set.
         return self.lift_extras(record, data) if self.has_extras or purpose.is_call else record
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
@@ -530,7 +533,7 @@ def _is_required(field: records.RecordField, purpose: Purpose) -> bool:
 
 
 def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: Purpose) -> None:
-    """Give a field that the data lack its default. Raises ValidationError if it has none."""
+    """Give a field that the data lack its default. Raises ValidationError if it is required."""
     if purpose.takes_notes:
         purpose.lacks_default |= field.has_default
         purpose.lacks_generated |= field.is_generated

@@ -141,6 +141,7 @@ class Scalar(Codec):
         if purpose.is_local:
             return value
         data = self._spelled(value, purpose)
+        # msgspec can read the datetimes that it encodes itself, so we check only our own spelling.
         if kind is datetime and purpose.is_strict and data is not value:
             self._check_zone(value, data, purpose)
         return data
@@ -256,6 +257,7 @@ class Scalar(Codec):
         # msgspec converts the rest. Stored data follow its rules for msgpack.
         if not purpose.is_stored:
             return msgspec.convert(data, self.hint, strict=False)
+        # A new value must fit as it is, so "7" is refused for an int. Loading converts it.
         decoder = self._decode_strictly if purpose.is_strict else self._decode
         value = decoder(encode(data))
         if self._members and purpose.takes_notes and isinstance(value, Enum):
