@@ -37,9 +37,10 @@ def check_of(
 ) -> Check | None:
     """Return the check for an annotation's metadata, or None if they constrain nothing.
 
-    It covers the value as a whole, since its parts have checks of their own. `default` always
-    passes. `regex_engine` is None, unless pydantic is to judge the limits: then it names the engine
-    for their patterns.
+    It covers the value as a whole, since its parts have checks of their own. `default` is that of a
+    pydantic field. It always passes, since pydantic does not normally validate defaults either.
+    `regex_engine` is None, unless pydantic is to judge the limits: then it names the engine for
+    their patterns.
     """
     notes = list(_flattened(metadata))
     checks = []
@@ -134,7 +135,11 @@ def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
 
 
 def is_converted(cls: Any, name: str, info: Any) -> bool:
-    """Whether a pydantic field has a validator, whose result need not meet the field's limits."""
+    """Whether a pydantic field has a validator, whose result need not meet the field's limits.
+
+    `tree` drops all limits of such a field. `converts` sees no `@field_validator`, but also serves
+    the annotations inside a field, and leaves the legacy check in force.
+    """
     validators = pydantic_internals.decorators_of(cls).field_validators.values()
     is_named = any({name, "*"} & {*validator.info.fields} for validator in validators)
     return is_named or any(type(note).__name__.endswith("Validator") for note in info.metadata)
@@ -150,6 +155,7 @@ def _validator(hint: Any, metadata: list[Any]) -> Check:
     elif models.is_record(outer):
         hint = Any
     else:
+        # A leaf has been lifted already, but its validator may expect text. `parsed` tries both.
         return partial(models.parsed, models.adapter(annotate(hint, metadata)))
     return partial(models.run_validator, models.adapter(annotate(hint, metadata)).validate_python)
 

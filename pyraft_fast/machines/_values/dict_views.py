@@ -1,7 +1,7 @@
 """The views and iterators of a machine's dict. They follow its changes, as a dict's do.
 
 A loop decodes one item at a time, and forgets those that the command has neither changed nor
-kept. So a search through a million items needs no more memory than one through a hundred.
+kept. So a search through a million items does not hold them all. `_loop` has the exceptions.
 
 `table` and `_mapping` are a `_state.tables.StoredDict`. It stores each item under a *name*, which
 is the text of its key. `table.names` and `table.form` are the types of its keys and values, and
@@ -30,8 +30,8 @@ class ViewedTable(Protocol):
     """A `StoredDict` of `_state`, which imports this package."""
 
     has_str_keys: bool
-    has_read_items: bool  # it has used `items()`; assigning an item back may then keep its expiry
-    is_iterated: bool  # it has begun a loop, so new keys must be counted in `resizes`
+    has_read_items: bool  # the command has used `items()`, so an assignment may keep an expiry
+    is_iterated: bool  # the command has begun a loop, so new keys must be counted in `resizes`
     is_incomplete: bool  # stored items may still lack a generated default
     resizes: int  # changes whenever the table gains or loses a key
 
@@ -116,6 +116,8 @@ class TableItems(TableValues, ItemsView[Any, Any]):
     def _walk(self, backwards: bool) -> Iterator[Any]:
         table = self._mapping
         table.has_read_items = True
+        # Simple keys, such as ints, are converted directly. Others go through `read_key`, which
+        # raises TryAgain if another release has stored a key that we cannot read.
         key_of = table.names.key if table.names.is_simple else table.read_key
         return _loop(table, backwards, str if table.has_str_keys else key_of)
 
@@ -129,12 +131,13 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     """
     form, names = table.form, table.in_order(backwards)
 
-    # An immutable (fixed) value needs no inspection. An opaque one has a foreign class, which we
-    # cannot inspect. During a call through `self.other(...)`, a savepoint refers to every value
-    # that it might have to restore, so none may be forgotten.
+    # The table does not hold immutable (fixed) values, so there is nothing to forget. An opaque
+    # value has a foreign class, which we cannot inspect. During a call through `self.other(...)`, a
+    # savepoint refers to every value that it might have to restore, so none may be forgotten.
     keeps_all = form.is_fixed or form.traits.is_opaque or table.transaction.savepoint is not None
 
-    # Whether a custom class with a hash counts as mutable depends on the cluster's level.
+    # A foreign class with a hash may still change in place, unseen by `Loop`. But up to level 9, it
+    # counts as immutable: `value_codec` then lacks this trait, and may even be fixed.
     if form.traits.has_changing_hashables:
         codec = table.value_codec
         keeps_all = keeps_all or codec.is_fixed or codec.traits.has_changing_hashables
@@ -153,6 +156,7 @@ def skipping_removed(table: ViewedTable, keys: Iterator[Any]) -> Iterator[Any]:
     A real dict would raise if its size changed during a loop. We only warn.
     """
     table.is_iterated = True
+    # The generator is separate so that `resizes` is read now, and not at the first `next`.
     return _skipping_removed(table, keys, table.resizes)
 
 

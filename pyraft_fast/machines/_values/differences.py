@@ -98,7 +98,7 @@ class Comparison:
     def matches(self, given: Any, other: Any) -> bool:
         """Whether two values of an attribute are alike, apart from objects in the fields.
 
-        This adds nothing to `differences`.
+        This adds nothing to `differences`. Records inside the values are compared by fields alone.
         """
         before = self.differences, self._undeclared
         self.differences, self._undeclared, self._seen = [], [], {}
@@ -197,7 +197,7 @@ class Comparison:
     def _compare_records(self, given: Any, back: Any) -> None:
         """Compare the fields of two records of one class, and collect their other attributes."""
         cls: Any = type(given)
-        # Our own records, such as `Timer`, are meant to hold plain data.
+        # Our own records are not compared: the plain data in a `Timer`, for example, are intended.
         if not self._is_new(given) or cls.__module__.startswith("pyraft_fast."):
             return
 
@@ -315,6 +315,8 @@ def _attributes(value: Any) -> dict[str, Any]:
         if name in fields or name.startswith(BOOKKEEPING):
             continue
         shared = inspect.getattr_static(cls, name, ABSENT)
+        # A descriptor such as `cached_property` can compute the value again. A method has `__get__`
+        # too, but an attribute that hides one is no cache.
         is_cached = hasattr(shared, "__get__") and not inspect.isfunction(shared)
         if not is_cached and shared is not item:
             found[name] = item

@@ -1,7 +1,7 @@
 """The codec of types that only pydantic knows, such as `Path`, `HttpUrl` or a custom class.
 
 We cannot see the parts of such a *foreign* type, so pydantic writes and reads it as a whole. Two of
-our promises need extra work then. Each value is read back, to prove that it is unchanged. And if
+our promises need extra work then. Stored values are read back, to prove them unchanged. And if
 the type has records inside, we search its data for fields of other releases, which pydantic would
 drop. `purpose.carrier`, an `UnknownFields`, holds those between loading and storing.
 
@@ -68,7 +68,8 @@ class Foreign(Custom):
     """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data.
 
     Its serializer runs at every store, and its validator at every load. Either may change a value,
-    as by writing a password as asterisks. So each value is read back, and refused if it differs.
+    as by writing a password as asterisks. So a value for the state or for Python code is read back,
+    and refused if it differs. Keys and answers to Redis clients are not checked.
     """
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
@@ -211,6 +212,7 @@ class Foreign(Custom):
             if is_same(back, again):
                 return
 
+        # In a list or a dict, each secret or model would get a codec of ours, which preserves it.
         advice = ": declare a list or a dict" if _hides_parts(self.cls) else ""
         raise _changed(value, back, advice)
 
@@ -267,12 +269,15 @@ class Foreign(Custom):
         if self._literals and repr(data) in self._literals:
             return self._literals[repr(data)]
 
-        is_json = type(data) is str and data.startswith(("[", "{"))  # as from a Redis client
+        # A Redis client sends a value with parts as JSON text. But `[a]` may also be a real string,
+        # such as a path, so we first try the text as it is.
+        is_json = type(data) is str and data.startswith(("[", "{"))
         if not (is_json and self._is_iterator):  # pydantic would iterate over its characters
             with contextlib.suppress(Exception):  # a validator may raise anything for a wrong form
                 return self._adapter.validate_python(data)
         if is_json:
             return models.run_validator(self._adapter.validate_json, data)
+        # Only in JSON mode does a strict type accept its JSON data, such as the text of a date.
         return models.validated(self._adapter, data)
 
 

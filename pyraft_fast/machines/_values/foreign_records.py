@@ -32,6 +32,7 @@ class ForeignRecord(RecordCodec):
         self._written = written
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
+        # `UnknownFields` calls this only for that instance, to recognize it by its known fields.
         return self._written
 
     def unknown_in(self, data: Any) -> dict[Any, Any]:
@@ -45,7 +46,7 @@ def find_records(
 
     This walks `data`, `written` and `value` side by side, and stops where their structures differ.
     A TypedDict is a plain dict at run time, so with `has_typed_dicts` every dict counts as a
-    record.
+    record. Sets are not entered, since their elements cannot be paired with the data by position.
     """
     while pydantic_internals.is_root(type(value)):
         value = value.root
@@ -62,6 +63,7 @@ def find_records(
             names = names_by_alias(type(value))
             parts = {alias: getattr(value, name, None) for alias, name in names.items()}
         elif isinstance(value, Mapping) and len(value) == len(written):
+            # pydantic has turned the keys into text, so we pair the entries by position.
             parts = dict(zip(written, value.values(), strict=True))
         parts = {key: part for key, part in parts.items() if key in data and key in written}
     elif type(data) is list and type(written) is list and isinstance(value, Sequence):

@@ -163,7 +163,7 @@ def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
     # Release 0.8 could not see through the quotes in `int | "Order"`, and so stored each value with
     # a tag, unlike for `int | Order`. We must keep both formats.
     if origin in UNIONS and [*map(_is_quoted, args)] != [*map(_is_quoted, other_args)]:
-        return False  # the stored bytes may differ
+        return False
     if origin is Annotated:
         if repr(args[1:]) != repr(other_args[1:]):  # a `Field` equals only itself
             return False
@@ -200,6 +200,7 @@ def _bindings_of(owner: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
     given = dict(zip(getattr(cls, "__parameters__", ()), get_args(owner), strict=False))
     yield cls, given
     for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
+        # `Generic[T]` and `Protocol[T]` only declare variables, and cannot be given types for them.
         if getattr(base, "__module__", "") != "typing":
             yield from _bindings_of(_substitute(base, given))
 

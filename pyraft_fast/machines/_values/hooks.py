@@ -95,6 +95,7 @@ def _rebuild_derived(cls: type, hook: Callable[[Any], None], fields: dict[str, A
 
     # Undo the hook's edits inside the fields, and then its assignments to them.
     backup.restore(fields)
+    # A field may keep an equal copy if a derived attribute could refer to that copy.
     has_derived = _may_refer_to_fields(getattr(record, "__dict__", {}), fields)
     for name, value in fields.items():
         if not (has_derived and _is_equal_copy(getattr(record, name, None), value)):
@@ -147,7 +148,11 @@ def _is_equal_copy(assigned: Any, loaded: Any) -> bool:
 
 
 def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
-    """A struct with exactly these fields. It cannot be made without running its hook."""
+    """A struct with exactly these fields. It cannot be made without running its hook.
+
+    Unlike `_rebuild_derived`, this logs no refusal, and keeps no copy that the hook has made of a
+    field.
+    """
     backup = FieldBackup(fields)
     try:
         struct = cls(**fields)

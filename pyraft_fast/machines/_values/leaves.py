@@ -114,7 +114,9 @@ def lower_datetime(value: datetime, purpose: Purpose) -> Any:
         return zoned_text(clock, zone.key)
 
     offset = value.utcoffset()
-    if purpose.is_key or not offset or offset.total_seconds() % 60:  # RFC 3339 has whole minutes
+    # An offset survives only in RFC 3339 text. Zero needs no text, and one with seconds does not
+    # fit that format, so those times are left to msgpack, as instants in UTC.
+    if purpose.is_key or not offset or offset.total_seconds() % 60:
         return value.astimezone(timezone.utc)
     return msgspec.to_builtins(value)
 
@@ -164,8 +166,9 @@ def own_member(value: Enum, classes: Iterable[Any]) -> Enum:
             bits = value.value - sum(part.value for part in parts)  # those without a name
             return cls(bits | sum(own_member(part, [cls]).value for part in parts))
 
-        # A rename is plausible if the other enum lacks our member's name, and the two enums share
-        # their own name or that of a member.
+        # `member` may be `value` under a new name only if the old enum has no member of that name.
+        # The enums must also be related: they share their own name or that of a member, or the two
+        # members are equal, as those of two `IntEnum`s can be.
         is_related = cls.__name__ == type(value).__name__ or names.keys() & cls.__members__.keys()
         is_renamed = member.name not in names and (is_related or member == value)
         if member.value == value.value and not is_renamed:

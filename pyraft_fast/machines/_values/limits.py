@@ -31,7 +31,7 @@ def _is_multiple(value: Any, step: Any) -> bool:
 def _matches(value: Any, pattern: Any) -> bool:
     try:
         return re.search(pattern, value) is not None
-    except re.error:  # only pydantic's own engine knows it
+    except re.error:  # the pattern may be for pydantic's engine, like \p{L}, so we cannot judge
         return True
 
 
@@ -53,7 +53,7 @@ class Limit:
     """One limit, such as `Limit("gt", 0)`.
 
     If it is one of pydantic's, `regex_engine` is pydantic's setting of that name, and pydantic
-    judges the values. With None, Python's operators do.
+    judges values of the LIMITED_CLASSES. In all other cases, the tests in RULES do.
     """
 
     def __init__(self, name: str, bound: Any, regex_engine: str | None = None) -> None:
@@ -84,6 +84,8 @@ class Limit:
             import pydantic
             import pydantic_core
 
+            # Only this one limit is to be judged, but pydantic refuses infinite decimals by
+            # default.
             config: Any = {"regex_engine": self._regex_engine, "allow_inf_nan": True}
             hint: Any = Annotated[standard, pydantic.Field(**{self.name: self.bound})]
             with suppress(pydantic_core.SchemaError):  # it refuses `gt=0.5` for an int

@@ -29,7 +29,7 @@ class Members(Custom):
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
         super().__init__(cls, place, is_optional)
         self._former = foreign_or_none(cls, place)  # pydantic's codec, if it has one
-        self.values: list[Any] = []  # their data, as a schema lists them
+        self.values: list[Any] = []  # for schemas: in our spelling, which needs no pydantic
         self.names: dict[str, Any] = {}  # the same, for the members of enums
         self._by_json: dict[str, Any] = {}
         self._data: dict[tuple[type, Any], Any] = {}  # with the class, since True equals 1
@@ -90,6 +90,7 @@ class Members(Custom):
 
         if self._former is None:
             raise msgspec.ValidationError(f"Invalid enum value {data!r:.100}")
+        # pydantic may know further spellings, which release 0.8 accepts too.
         return self._former.lift(data, purpose)
 
 

@@ -62,12 +62,14 @@ class PydanticCodec(RecordCodec):
         return super().lower_other(value, purpose)
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        # Limits are checked only when an argument first arrives. Later it is not validated again.
+        # Only the purposes for a newly arrived argument have `has_limits`. With the others, the
+        # class is read like a plain dataclass.
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
 
         # A dataclass has no GIVEN. Its data count as an instance if they have every field, or if
-        # they use stored names, which pydantic could not read.
+        # they use stored names, which pydantic could not read. A field with `Stored(missing=...)`
+        # may be absent, since the caller's release may not have it yet.
         names = {field.stored_name for field, _ in self.fields if field.missing is msgspec.UNSET}
         is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
         if purpose.is_text or not is_instance:
@@ -86,6 +88,8 @@ class PydanticCodec(RecordCodec):
         if isinstance(data, dict):
             data = {name: item for name, item in data.items() if name != TAG}
             for field, codec in self.fields:
+                # Raw input is a new record, so the field's own default wins if there is one. SHOW
+                # spells the value as a Redis client would, which pydantic can read.
                 if field.missing is not msgspec.UNSET and _is_needed(self.cls, field.name):
                     data.setdefault(field.name, plain(codec.lower(field.missing, SHOW)))
         return models.validated(pydantic_internals.validator_of(self.cls), data)
@@ -116,12 +120,16 @@ class Model(PydanticCodec):
         for at, (field, codec) in enumerate(self.fields):
             default = infos[field.name].default
             is_placeholder = default is models.missing() or (default is None and _lacks_none(codec))
+            # If a field with `Stored(missing=...)` were left out, it would come back as that value.
             if is_placeholder and field.missing is msgspec.UNSET:
                 self._placeholders[at] = default
         self.may_omit = bool(self._placeholders)
 
     def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
-        """Leave out MISSING, and in an argument also the None of an unset `age: int = None`."""
+        """Leave out MISSING, and in an argument also the None of an unset `age: int = None`.
+
+        The receiver would refuse that None as an int. If the field is absent, it gets its default.
+        """
         for at, placeholder in self._placeholders.items():
             field, _ = self.fields[at]
             is_unset = purpose.is_call and field.name not in value.model_fields_set
@@ -144,6 +152,8 @@ class Model(PydanticCodec):
             )
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
+        # When a write runs, its words are usually prepared (see `arguments`), and lifted with
+        # CALL, which bypasses this method, so the validators do not run again.
         if not (isinstance(data, dict) and GIVEN in data):  # raw input
             return self._validated(data)
         model = self.lift_extras(
@@ -186,6 +196,8 @@ class ModelChoice(Choice):
         return models.adapter(reduce(operator.or_, [codec.cls for codec in self.maps]))
 
     def lower_unlisted(self, value: Any, purpose: Purpose) -> Any:
+        # The value is no instance of these models. A dict without a tag is sent as it is, so that
+        # pydantic can choose its model in `lift`.
         is_untagged = purpose.is_call and type(value) is dict and TAG not in value
         return value if is_untagged else Choice.lower_unlisted(self, value, purpose)
 

@@ -1,8 +1,8 @@
 """Support for pydantic, which is imported only if a program uses it.
 
-The first half answers questions about its classes, without importing it. The second half, from
-`validated` on, runs its validators and translates their errors. The hard case is `check`, which
-validates an instance that has been validated before.
+Most functions answer questions about its classes, without importing it. `validated`, `parsed` and
+`check` run its validators, and `run_validator` translates their errors. The hard case is `check`,
+which validates an instance that has been validated before.
 
 A *root* model is pydantic's `RootModel`. It has the one field "root", and its input is that field's
 bare value, and not a dict. A *core schema* is pydantic's description of a type, as nested dicts.
@@ -138,7 +138,7 @@ def aliases_of(cls: Any) -> dict[str, str]:
 
 
 def missing() -> Any:
-    """pydantic's marker for a field that was left out, if its version has one."""
+    """pydantic's marker for a field that was left out, or UNSET if its version has none."""
     return getattr(sys.modules.get("pydantic_core"), "MISSING", msgspec.UNSET)
 
 
@@ -313,8 +313,10 @@ def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
 
 def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
     """Validate a copy of the fields that are not `omitted`, and discard the result."""
+    # A root model's only field is its whole input, and so cannot be left out.
     if not is_root(cls):
         fields = {name: field for name, field in fields.items() if name not in omitted}
+    # Strict mode would refuse a dict for a dataclass, and the JSON data that `check` falls back on.
     validate = partial(pydantic_internals.validator_of(cls).validate_python, strict=False)
 
     version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))

@@ -53,7 +53,7 @@ class Step(NamedTuple):
 
 
 def steps_of(codec: Codec) -> list[Step]:
-    """The parts directly inside a type. No other function spells a path."""
+    """The parts directly inside a type."""
     match codec:
         case ItemsCodec():
             return [Step("[]", "[]", codec.item)]
@@ -201,8 +201,9 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
 
 @lru_cache(maxsize=1024)
 def field_paths(root: Codec) -> Counter[str]:
-    """The paths of the fields of all records in a type.
+    """Count the fields of all records in a type, by their labels.
 
+    `savepoints` compares these, to tell whether an earlier version knows all fields of an argument.
     There are no paths inside a type that only pydantic knows, so its classes count as a whole.
     """
     found: Counter[str] = Counter()

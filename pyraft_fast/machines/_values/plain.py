@@ -22,8 +22,8 @@ from pyraft_fast.machines._values.table import Table
 # The classes that `plain` leaves alone. msgspec would turn bytes into base64.
 KEPT: Final = (bytes,)
 SEQUENCES: Final = (list, tuple)
-# JSON has no infinity or NaN, so we write numbers that are out of range. Earlier releases refuse
-# those, rather than misread them.
+# JSON has no infinity or NaN, so we write numbers that are out of range. Earlier releases of
+# pyraft-fast refuse those, rather than misread them. `_float` recognizes NaN by its exact text.
 UNBOUNDED: Final = {"inf": b"1e999", "-inf": b"-1e999", "nan": b"1e9999"}
 
 

@@ -33,7 +33,8 @@ class Purpose:
         self.is_returned = "returned" in rules  # to a Python caller, who expects the same value
         self.is_local = "local" in rules  # to a caller in this process, who can share leaves
         self.is_converted = "converted" in rules  # parts of the value may be data already
-        self.is_probe = "probe" in rules  # it ends before the first default factory would run
+        # A probe asks whether data lack a generated default, and raises before the factory runs.
+        self.is_probe = "probe" in rules
         self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
         # Losses are logged, unless the pass only tries out an alternative of a union.
         self.warns = (self.is_strict or self.is_call) and "trial" not in rules
@@ -57,7 +58,7 @@ class Purpose:
     def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
         """Call `lift(data, other)`, to lift a part of a value under other rules.
 
-        If that meets unknown fields, it is noted in this purpose.
+        Of the notes from that pass, only `has_unknown` reaches this purpose.
         """
         if not self.takes_notes:
             return lift(data, other)
@@ -91,7 +92,8 @@ CALL: Final = Purpose("call", "zones")
 CALL_WITH_OFFSETS: Final = Purpose("call")
 CONVERTED_CALL: Final = Purpose("call", "zones", "converted")
 
-# Reading the arguments of a Python caller, and of a Redis client, when the command runs.
+# Reading the arguments of a Python caller, and of a Redis client, when the command runs. They
+# need no "zones": a word that names one has been prepared by `arguments`, and is lifted with CALL.
 ARGUMENT: Final = Purpose("call", "argument")
 TEXT: Final = Purpose("call", "argument", "text")
 # Reading them when they first arrive, which also checks their constraints.
@@ -104,7 +106,7 @@ INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
 # clients. Indexes use the bare ANSWER, to order pydantic's types by their text.
 ANSWER: Final = Purpose("answer")
 RETURN: Final = Purpose("answer", "zones", "returned")
-# reads an answer that was encoded like the state
+# Reading an answer that `ValueType.encode_reply` has encoded like the state, for speed.
 RECEIVE: Final = Purpose("answer", "zones", "stored")
 HAND_OVER: Final = Purpose("answer", "zones", "returned", "local")
 SHOW: Final = Purpose("answer", "shown")

@@ -1,4 +1,4 @@
-"""The double-underscore attributes of pydantic's classes and models. No other module names them.
+"""Access to the internal `__pydantic_*__` attributes of pydantic's classes and models.
 
 Through them we load a stored model without running its validators again, and treat models and
 pydantic's dataclasses alike. pydantic is imported only by the program, so `check_pydantic` runs

@@ -1,9 +1,9 @@
 """The codecs of containers and unions that msgspec does not know.
 
 These are deques, counters, defaultdicts, sets of untyped elements, aliases that contain themselves,
-and unions such as `UUID | str`. Each needs more than its items to come back as it was: a `maxlen`,
-a factory, or the name of its alternative. The codec stores that, or derives it from the type, or
-refuses the value.
+and unions such as `UUID | str`. Some need more than their items to come back as they were. A
+deque's `maxlen` and the name of a union's alternative are stored with the data. A defaultdict's
+factory is derived from its type.
 """
 
 from __future__ import annotations
@@ -68,7 +68,8 @@ class Deque(ItemsCodec):
 class CheckedDeque(Deque):
     """A deque that refuses a first element that would be mistaken for the `maxlen`.
 
-    Release 0.8 has no such check, so its codecs use the base class.
+    Below level 9, a node must store all that release 0.8 does, which has no such check. So
+    `_legacy.machines.former_codecs` uses the base class.
     """
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
@@ -137,6 +138,7 @@ class DefaultMap(MapCodec):
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
         factory = getattr(value, "default_factory", None) or self.factory
+        # Another factory will do if it gives an equal value, as `lambda: 0` does for `int`.
         if purpose.is_stored and factory is not self.factory and factory() != self.factory():
             raise TypeError(
                 f"this defaultdict would come back with {self.factory()!r} for missing keys: use "
@@ -201,9 +203,13 @@ class Tagged(Choice):
     value's class cannot tell `list[UUID]` from `list[str]`, so we try a round trip through each
     alternative, and take the one that loses least.
 
-    Redis clients send and get only the data. None needs no tag: with `is_optional`, its codec is
-    the last of `members`. `sent_as` has the tags to use in arguments and answers, whose reader may
-    run release 0.8.
+    Redis clients send and get only the data. With `is_optional`, None has no tag, and its codec is
+    the last of `members`.
+
+    `sent_as` maps each stored tag to the one for arguments and answers. They differ for an inner
+    union: all nodes store "Union", but before Python 3.14 we send "UnionType", as a peer with
+    release 0.8 expects there. Stored tags need not suit that release, because `_legacy` supplies
+    other codecs for the state while such a node may be in the cluster.
     """
 
     def __init__(
@@ -239,7 +245,7 @@ class Tagged(Choice):
         return tag, data
 
     def tags_none(self) -> bool:
-        """Whether None belongs to an alternative, as in `Filter | object`."""
+        """Whether None gets the tag of an alternative that allows it, such as `object`."""
         is_optional = len(self.members) > len(self._pairs)
         return not is_optional and any(map(_takes_none, self.alternatives.values()))
 
@@ -264,7 +270,7 @@ class Tagged(Choice):
         # class of the same name, and not a `Payment`.
         for given, made in comparison.conversions:
             loses_class |= given in self.confusable_classes
-            if made in self.confusable_classes and models.is_record(given):  # as in a migration
+            if made in self.confusable_classes and models.is_record(given):
                 is_renamed |= not notices.are_namesakes(given, made)
         changed = len(comparison.differences) if is_unequal else 0
         return has_other_class, loses_class, is_unequal, changed, is_renamed
@@ -305,6 +311,9 @@ class Tagged(Choice):
 
         A stored pair may not. If a newer release has added `date` to the union, its ("date",
         "2027-05-01") must not pass for a `list[str]`.
+
+        Answers are exempt, even those that are encoded like the state, and so have `is_stored` too.
+        A strict pass verifies data that `lower` has just made, so it always demands a tag.
         """
         is_tagged = purpose.is_stored and not purpose.is_answer and _is_pair(data)
         return not (purpose.is_strict or is_tagged)
@@ -320,6 +329,7 @@ class Tagged(Choice):
         if not purpose.is_text:
             with contextlib.suppress(ValidationError):
                 pair = self.member(data).lift(data, purpose)
+                # For an unknown tag, `member` gives the last codec, which may fit by chance.
                 if pair[0] in self._readable:
                     return pair[1]
 
@@ -332,8 +342,11 @@ class Tagged(Choice):
         if not readings:
             raise ValidationError(f"Expected `{' | '.join(self._pairs)}`")
 
+        # Except from a Redis client, data stay as they are if some reading has their class. So a
+        # string stays one in `UUID | str`. A list or a dict does too, and its parts are not lifted.
         if not purpose.is_text and type(data) in map(type, readings):
-            return data  # a Python string stays one
+            return data
+        # Release 0.6 takes the first reading, even if that loses something.
         return readings[0] if purpose.is_legacy else _least_lossy(readings, data)
 
 

@@ -109,8 +109,9 @@ class ReadBack:
         if change is not Change.CLASS or destination is Destination.STATE:
             return False
 
-        # A caller may pass a UUID, for example, as the text that a Redis client would send. A float
-        # is not excused, since an int differs from its float only if it was rounded.
+        # A caller may pass a UUID, for example, as the text that a Redis client would send.
+        # Becoming a float is not excused, since an int differs from its float only if it was
+        # rounded.
         if type(given) in (str, int) and type(back) is not float:
             return True
 
@@ -159,6 +160,7 @@ def _changed_by_program(
     for difference in derived:
         loaded = earlier.attributes.get(difference.owner, []) if earlier else []
         budget -= len(loaded)
+        # The program's value lacks the attribute, so it has no data to lose.
         if difference.given is ABSENT:
             continue
         if not loaded or budget < 0:

@@ -91,7 +91,7 @@ class RecordField(NamedTuple):
 
 
 def is_frozen(cls: Any) -> bool:
-    """Whether fields cannot be assigned."""
+    """Whether fields are known to refuse assignment. An attrs class always counts as mutable."""
     if issubclass(cls, msgspec.Struct):
         return bool(cls.__struct_config__.frozen)
     if models.is_model(cls):
@@ -284,7 +284,8 @@ def check_struct(value: Any) -> None:
     """Let a struct's hook refuse a value that is being stored. It runs on a copy.
 
     A struct, unlike a dataclass, cannot be made without running its hook. So a value that the hook
-    refuses would make the constructor raise at every load.
+    refuses would make the constructor raise at every load, and `hooks` would have to recover the
+    struct from the traceback.
     """
     if isinstance(value, msgspec.Struct):
         type(value)(**copy.deepcopy(msgspec.structs.asdict(value)))

@@ -91,6 +91,7 @@ class Revised(Custom):
             return None
         if self.is_iterable and type(value) is not list:
             value = drained(listed(value))
+        # A `Generator` is loaded as an iterator, which can be read once. An `Iterable` is a list.
         if self._origin is Generator and purpose.is_stored and purpose.warns:
             notices.warn_used_up(self.place, "Generator")
 
@@ -104,6 +105,7 @@ class Revised(Custom):
 
     def _lower_exactly(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value for the state or for Python code, which must get the same value back."""
+        # A migration may pass on a timer's stored argument, which has the mark already.
         if purpose.is_converted and is_marked(value):
             return EXACT, self._own.lower(value[1], purpose)
         if self.former is None or purpose.is_stored or purpose.is_local:
@@ -161,6 +163,7 @@ class Revised(Custom):
         if type(data) is str and data.startswith(f'["{EXACT}"' if self.former else ("[", "{")):
             data = from_json(data)
 
+        # Redis clients never use the mark, so in their data EXACT is an ordinary string.
         if is_marked(data) and not purpose.is_text:
             value = self._lift_own(data[1], purpose)
         elif self.former is None:
@@ -240,6 +243,7 @@ def _supply_fields(fields: list[AliasedField], data: dict[str, Any]) -> None:
     for name, field, inner in fields:
         if name in data:
             continue
+        # If another field now has the old name, the entry under that name belongs to that field.
         if field.own_name and field.stored_name in data.keys() - declared:
             data[name] = data.pop(field.stored_name)
         elif field.missing is not UNSET:
