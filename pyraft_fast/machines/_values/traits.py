@@ -22,10 +22,11 @@ from pyraft_fast.machines._values.models import missing
 from pyraft_fast.machines._values.rare_codecs import Backlink, Tagged
 from pyraft_fast.machines._values.revised import Revised
 
+# The kinds whose values may be bytes.
 BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
 # Of the types that pydantic stores, these have the same text in every version.
 FIXED_TEXTS = (str, int, PurePath, IPv4Address, IPv4Network)
-# Equal values of these kinds may have different texts, as 1.5 and 1.50 do.
+# Equal values of these kinds may have different texts, as the decimals 1.5 and 1.50 do.
 SPELLED = {kinds.DateTimeType, kinds.DecimalType, kinds.FloatType}
 USUAL_ORDERS = (vars(object)["__lt__"], tuple.__lt__)  # none at all, or item by item
 
@@ -85,7 +86,8 @@ class Traits:
         self.dropped: set[str] = set()
 
         # This tells the leader to rewrite stored values in the background, so that they have all
-        # their defaults. Records in pydantic's format count too, since that moves them to ours.
+        # their defaults. Records inside a `Revised` type count even without defaults, since the
+        # rewrite moves them from pydantic's format to ours.
         self.has_defaults = any(field.has_default for field in fields)
         self.has_defaults |= any(part.records for part in self._revised)
         self.has_generated = any(field.is_generated for field in fields)
@@ -137,9 +139,9 @@ class Traits:
             or any(isinstance(part, Backlink) for part in self.parts)  # an alias inside itself
         )
 
-        # Release 0.9 misses changes to hashable objects, sorts such sets differently, and may
-        # choose another alternative of such a union. Below level 10 we must do the same, with the
-        # codecs in `_legacy.machines.level9_codecs`.
+        # Release 0.9 misses changes to hashable objects, and orders unsortable sets differently. In
+        # a tagged union whose classes can be confused, it may choose another alternative. Below
+        # level 10 we must do the same, with the codecs in `_legacy.machines.level9_codecs`.
         self.differs_at_level_9 = (
             self.has_changing_hashables
             or self.has_unsortable_sets

@@ -229,6 +229,8 @@ class TreeBuilder:
 
     def collection(self, cls: type, item: Codec) -> Codec:
         """The codec of a list, a deque, a set, or a tuple of any length."""
+        # Two cases have checks that release 0.8 lacks. A deque's first element must not look like
+        # its stored `maxlen`, and the elements of a set with `Any` must come back hashable.
         if cls is deque:
             self.is_revised = True
             return CheckedDeque(item)
@@ -495,7 +497,7 @@ class TreeBuilder:
         outer = self._place, self._scope, self._open
         self._place = notices.place_of(cls, name)
         self._scope = *scope_of(cls, name), *self._scope
-        self._open = []
+        self._open = []  # a cycle through a record ends at `_records`, and needs no link
         try:
             yield
         finally:
@@ -561,6 +563,8 @@ class TreeBuilder:
                 name += "+"
             alternatives[name] = member.bare
 
+        # Arguments and answers keep this Python's names (`sent_as`), since their reader may run
+        # release 0.8.
         tags = self.stored_tags([*alternatives])
         return self.tagged_codec(
             dict(zip(tags, alternatives.values(), strict=True)),
@@ -607,6 +611,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     type counts as a scalar whose data we do not know, so None is the only other one it allows.
     """
     flat: list[Any] = [member for codec in given for member in getattr(codec, "members", [codec])]
+    # `Custom` derives from `Scalar`, so foreign types are among these, with `str` in their `hint`.
     scalars = [member for member in flat if isinstance(member, Scalar)]
     members: list[Codec] = [member for member in flat if member not in scalars]
     hints = [scalar.hint for scalar in scalars]
@@ -627,5 +632,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     if len(members) == 1:
         return members[0]
     union: Choice = Choice(members, names)
+    # `maps` are the alternatives whose data are dicts. If all are models, `ModelChoice` lets
+    # pydantic pick one for an argument that has no tag.
     are_models = len(union.maps) > 1 and all(isinstance(codec, Model) for codec in union.maps)
     return ModelChoice(members, names) if are_models else union

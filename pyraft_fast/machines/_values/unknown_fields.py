@@ -138,6 +138,8 @@ class UnknownFields:
         """Encode an item like `ValueType.keep`, and add the unknown fields of its records.
 
         Pass `is_new` if the write has removed the key before setting it, so that rule 2 is skipped.
+        Otherwise the transaction must `fetch` the replaced item first, even if the write has not
+        read it. `is_legacy` selects the checks and the format from below level 7.
         """
         self._place, self._value = place, value
         self._replaced = None if is_new else self.items.get(place)
@@ -149,6 +151,7 @@ class UnknownFields:
         """Add the unknown fields of the records in `value` to its `data`, and return `data`.
 
         This is for arguments that are encoded again, for the log or to be stored in a timer.
+        They replace no item, so rule 2 does not apply. `place` only names an item in warnings.
         """
         self._place, self._replaced = place, None
         for record in [*records_in(form.codec, data, value)]:
@@ -164,6 +167,8 @@ class UnknownFields:
         The codec calls this while it encodes, and `data` is changed in place. A record that is an
         original gets its own fields back, by rule 1. Any other is new, and falls under rule 2 or 3.
         """
+        # Skip a class in which we have met no unknown fields. Those of a TypedDict may be listed
+        # under its own class or under `dict`; see `_class_of`.
         if codec.cls not in self._names and self._class_of(codec) not in self._names:
             return
         original = self._originals.get(id(record))

@@ -93,6 +93,7 @@ class ValueType:
     - `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
     - `annotated` is `kind` with its constraints. With `is_argument`, validators count too.
     - `scope` is where quoted names in it are looked up.
+    - `new_builder` is the class that builds the codecs. `_legacy` passes those of earlier releases.
 
     `root` is the type's codec, and `codec` is the same without its outermost constraints.
     """
@@ -253,7 +254,7 @@ class ValueType:
         try:
             self.parse(word, purpose)
         except (msgspec.DecodeError, ValueError, TypeError):
-            return purpose.lacks_generated  # `read` will say what is wrong
+            return purpose.lacks_generated  # if the word is invalid, `read` will report that
         return purpose.lacks_generated
 
     def word(self, value: Any) -> Any:
@@ -281,6 +282,7 @@ class ValueType:
         if self.has_iterables:
             value = drained(value)
         data = plain.plain(self.root.lower(value, CALL if has_zones else CALL_WITH_OFFSETS))
+        # Without `has_zones`, zones are lost on purpose, which must not cause a warning.
         if has_zones and self._is_sampled():
             self._read_back(Destination.ARGUMENT, value, data)
         return data
@@ -336,7 +338,8 @@ class ValueType:
     def encode_reply(self, value: Any) -> Encoded | None:
         """An answer as it would be stored, which is quicker to send and to read than plain data.
 
-        None unless that certainly gives the same value back.
+        Returns None if the type has no records, or if the value might not come back the same.
+        Use `reply` then.
         """
         if not (self.classes and self.root.fits(value)):
             return None
@@ -470,7 +473,7 @@ class ValueType:
         if not storable(value):
             raise TypeError("neither a number past 64 bits nor half a character can be stored")
         if self.has_limits:
-            self.root.lower(value, purpose)
+            self.root.lower(value, purpose)  # only to check the limits
         return value
 
     def encoded(self, value: Any, before: Any, strictly: Purpose, leniently: Purpose) -> Any:
@@ -565,7 +568,10 @@ class ValueType:
         return value
 
     def completed(self, stored: Any, encoding: Purpose = ENCODE) -> Any:
-        """A stored value with every field in it, so that it depends on no default."""
+        """Return a stored value with every field in it, so that it depends on no default.
+
+        Adding a default discards the unknown fields. `unknown_fields.rewritten` keeps them.
+        """
         if not self.traits.has_defaults:
             return stored
         purpose = noting()

@@ -55,7 +55,9 @@ class Record(NamedTuple):
 
     def undeclared_at(self, paths: Container[str]) -> set[Any]:
         """The names of its unknown or extra fields that have one of these paths."""
-        # A model with `extra="allow"` has no unknown fields, since it holds them as extras.
+        # A model with `extra="allow"` has no unknown fields, since it holds them as extras. Inside
+        # a foreign type, its codec is a `ForeignRecord`, which lacks `has_extras`. That codec lists
+        # no fields, so it cannot use `undeclared_in`.
         names = (
             self.codec.undeclared_in(self.data)
             if self.codec.takes_any_field and self.codec.has_extras

@@ -32,7 +32,6 @@ def warnings(lineage: Lineage) -> Iterator[str]:
             f"{name}.migrate never runs, because its class has version 1; give it a higher one, or "
             "fill a new machine from the `migrate` of another"
         )
-    # `lineage.next` is the class that a pending migration leads to, or None.
     if lineage.next and newest.repeats_migrate:
         yield (
             f"{name} inherits `migrate` through a mixin, so it runs again for version "
@@ -56,7 +55,8 @@ def warnings(lineage: Lineage) -> Iterator[str]:
 
 
 def _left_behind(lineage: Lineage) -> list[str]:
-    """The top-level fields that were removed from the class, but whose data stay."""
+    """The top-level fields that were removed with their data kept, and are not declared again."""
+    # A path with a "." names a field of a record, as in "orders[].note".
     whole_fields = [path for path in lineage.entry.removed if "." not in path]
     return [field for field in whole_fields if field not in lineage.newest.schema]
 

@@ -50,8 +50,9 @@ def in_terms_of(old: Type, new: Type) -> Type:
             and name not in new
             and f"{kind} {respelled(tag)}" in new.keys() - old.keys()
         ):
-            # A union whose alternatives look alike when stored tags each with its type's name.
-            # Python 3.14 has renamed "UnionType" to "Union", and `respelled` swaps these two.
+            # A union whose alternatives look alike stores pairs of a type's name and a value, which
+            # are described as in "tuple UUID". Python 3.14 has renamed "UnionType" to "Union", and
+            # `respelled` swaps these two.
             found[f"{kind} {respelled(tag)}"] = parts
         else:
             found[name] = parts
@@ -63,6 +64,7 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
 
     We walk both in step. Each pair of records is expanded once, at its shortest path, and is empty
     wherever else it occurs. So cycles end, and each difference is reported once.
+    If neither type has a "#3" or "=3", both are returned as they are, without translated names.
     """
     old_graph, new_graph = Graph(old), Graph(new)
     if not (old_graph.has_numbers or new_graph.has_numbers):

@@ -42,7 +42,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     # one. They are minimums: a call through `self.other` waits until its target has come that far.
     needs: dict[str, int] = {}
     backup: str = ""  # where the snapshot from before the last migration is
-    problem: str = ""  # why the last step failed
+    problem: str = ""  # why the migration has failed or waits
 
     # How enum members and renamed attributes are stored, by field, by path within it, and by their
     # name in the program: {"orders": {"[].state": {"PAID": "2"}}}.

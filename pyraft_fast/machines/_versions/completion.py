@@ -2,8 +2,8 @@
 
 A release that adds `currency: str = "EUR"` to a dataclass finds accounts without that field. The
 leader goes through them between commands, and sends the completed values through the log. So even a
-default like `uuid4` is made once. Commands store complete values, and one pass is enough.
-The same pass deletes the removed fields that a class names in `drops`.
+default like `uuid4` is made once. Once all nodes have the class, commands store only complete
+values, so one pass is enough. The same pass deletes the removed fields that `drops` names.
 """
 
 from __future__ import annotations

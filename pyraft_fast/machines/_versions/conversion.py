@@ -80,7 +80,7 @@ class Converter(Conversion):
         """
 
     def restart(self) -> None:
-        """Do nothing when the table is cleared. Values sent for removed items are never used."""
+        """Do nothing when the table is cleared: the step "move" skips the removed items."""
 
     @property
     def left(self) -> int:
@@ -109,8 +109,7 @@ class Converter(Conversion):
             return super().current(name, stored)
         value = self._convert(name, stored)
         # A converter may give another result each time, so keep the one that `migrate` has seen.
-        # Once the transaction has ended, the caller is `export`, which asks for each item only
-        # once.
+        # After the transaction, the caller is `export`, which asks for each item only once.
         if self._transaction.is_open:
             self.values[name] = value
         return value

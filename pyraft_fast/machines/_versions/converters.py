@@ -86,6 +86,7 @@ def _changed_fields(before: Any, after: Any, names: Mapping[int, Set[str]]) -> I
     """Yield those of the fields in `names` that differ or are gone in `after`.
 
     `names` maps the `id` of each record's dict within `before` to the fields to compare there.
+    Records are paired by key or position, so a field also counts as gone if its record has moved.
     """
     later = _parts_of(after)
     for key, part in _parts_of(before).items():
@@ -139,7 +140,7 @@ def _renumbers(old: ValueType, new: ValueType) -> bool:
 
 
 def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
-    """Yield the class and name of each enum member in the data.
+    """Yield the class and name of each enum member in the data. A `Flag` gives its single flags.
 
     A set of the members would not do, since those of different `IntEnum`s can be equal.
     """

@@ -92,7 +92,7 @@ class Description:
         """The positions and labels of the commands' parameters, by command.
 
         Arguments can outlive their release, in a waiting timer or at an older caller. So this
-        covers the commands that take numbered enums, and all writes of a machine with timers.
+        covers the commands that take or return enums, and all writes of a machine with timers.
         """
         calls: dict[str, Labels] = {}
         for name, method in self.shape.methods.items():

@@ -1,12 +1,13 @@
 """The leader's steps that bring one machine to the version that all nodes have.
 
 `_migrate` is the sequence that this package's docstring describes. Before and after it, the driver
-records the class in charge and completes the values for it. `_due` chooses the next job from the
-catalog alone, so a new leader carries on where the last one has stopped, or starts over.
+records the class in charge and completes the values for it. All lasting progress is in the catalog,
+so a new leader carries on where the last one has stopped, or starts over.
 
 The machines of one release may call each other, so they switch together: each waits until all have
-rehearsed, and again until all have their values ready. One whose `migrate` needs another's new
-version follows it, after a rehearsal of the whole release.
+rehearsed, then until all have sent their values ahead, and then until all have passed a last trial.
+A machine that refuses writes meanwhile needs no such trial, and skips the second wait. One whose
+`migrate` needs another's new version follows it, after a rehearsal of the whole release.
 
 The node calls `Registry.drive` again and again, which calls `start` on the leader and `stop` on
 other nodes. Jobs run in the serving thread, between commands. So they are generators, which yield
@@ -64,12 +65,12 @@ from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import step_words
 
 POLL_SECONDS: Final = 0.005
-# The time spent converting for one entry.
+# We stop converting items for one log entry after this much processor time.
 STEP_SECONDS: Final = 0.005
 LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
-ITEMS_MAX: Final = 4000  # converted items that one entry moves into place
-CHUNK_BYTES: Final = 128 * KIB  # of the new values in one entry
+ITEMS_MAX: Final = 4000  # converted items that one log entry moves into place
+CHUNK_BYTES: Final = 128 * KIB  # of the new values in one log entry
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
 # How far a migration has come: its trial run has passed, its converted values have been sent ahead,
 # or only the switch is left.
@@ -117,7 +118,8 @@ class MigrationDriver:
             self._resume()
 
     def stop(self) -> None:
-        """This node no longer leads."""
+        """Abandon the waiting job, because this node no longer leads."""
+        # A job without a timer is executing right now, and such a generator cannot be closed.
         if self._job is not None and self._timer is not None:
             self._timer.cancel()
             self._job.close()
@@ -307,6 +309,8 @@ class MigrationDriver:
         """Store a field's missing defaults and delete what it drops. Then record it as complete."""
         serial = self._lineage.entry.serial
         yield from self._fill(release, field)
+        # Each "fill" step raises the serial, so this says whether we have sent any values. The feed
+        # does not report those, so `filled` may have to make its readers start over.
         has_changed = self._lineage.entry.serial != serial
         yield from self._submit(MIGRATE, *self._lineage.filled(release, field, has_changed))
 
@@ -367,12 +371,15 @@ class MigrationDriver:
             yield from self._submit(MIGRATE, "fill", store_name, items)
         else:
             yield POLL_SECONDS
+        # `_unblock` runs while the nodes have different classes, so it needs no shared one.
         may_go_on = self.is_shared(release) or field in self._unblocked
         if not may_go_on or self._lineage.entry.schema != schema:
             raise TryAgain
 
     def _update_entry(self, **changes: Any) -> Job:
         """Return the job that changes these fields of the catalog entry."""
+        # An unrecorded machine's entry has version 0, and "note" ignores an entry whose version
+        # differs from that of the data. So we fill that in.
         entry = self._lineage.entry.but(**{"version": self._lineage.version, **changes})
         return self._submit(MIGRATE, "note", entry.encode())
 
@@ -380,8 +387,8 @@ class MigrationDriver:
         """Propose a step and wait until it is applied. `name` is MIGRATE or COMPUTED_STEP.
 
         Raises TryAgain if the step is lost, or if any step that is not this job's has been applied
-        since the job began. Such a step may be the delayed switch of an earlier job. If we went on
-        and switched again, the tables would be swapped back.
+        since the job began. Such a step may be the delayed switch of an earlier job. A switch swaps
+        stores, as for a renamed table, so a second one would swap them back.
         """
         lineage = self._lineage
         loop = self._cluster.loop
@@ -428,8 +435,12 @@ class MigrationDriver:
             ):
                 key, stored = converter.take()
                 budget -= 1
+                # A removed item may have been sent before. That does no harm, since "move" discards
+                # a spare value whose item is no longer in the table.
                 if stored is not None:
-                    items += [key, stored, None]  # the deadline stays with the old item
+                    # "load" takes (name, value, time of expiry). We send no time, because "move"
+                    # replaces only the value, and the item keeps its expiry.
+                    items += [key, stored, None]
                     size += len(key) + size_of(stored)
 
             yield from self._submit(
@@ -439,6 +450,7 @@ class MigrationDriver:
                 raise TryAgain
 
     def _cpu_seconds(self) -> float:
+        """Return this thread's processor time. `local` overrides it to make tests repeatable."""
         return time.thread_time()
 
     def _migrate(self, release: Release) -> Job:
@@ -458,7 +470,8 @@ class MigrationDriver:
 
         backup = yield from self._back_up(release, is_small)
         others = (other._lineage for other in self._drivers() if other is not self)
-        # The new class may rely on these versions when it calls other machines.
+        # The new class may rely on these versions, so `Lineage` raises TryAgain if it calls a
+        # machine that is still behind. Version 1 is the minimum anyway.
         needs = {other.name: other.newest.version for other in others if other.newest.version > 1}
         entry = CatalogEntry(**lineage.record(release), needs=needs, backup=backup)
 
@@ -490,8 +503,9 @@ class MigrationDriver:
         name = f"before-{self._lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
         # We normally wait until the backup is on disk. The exception is a small machine in a
-        # cluster of one node, which should switch before it serves its first caller. It is enough
-        # there that the snapshot has captured the old data.
+        # cluster of one node. Such a node accepts the new class's writes as soon as the migration
+        # is due, and counts on the switch to precede them in the log. The snapshot still has the
+        # old data, but a crash may lose it (docs/edge-cases.md).
         yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
         return f"{path} on node {nid}"
 
@@ -509,8 +523,8 @@ class MigrationDriver:
             yield from convert()
             yield from self._await_others(CONVERTED, convert)
 
-            # Writes since the rehearsal may make our switch fail. We must find that out before the
-            # other machines switch, so we try it once more.
+            # Writes since the rehearsal may make our switch fail. We try it once more, to find that
+            # out before the other machines switch. If the guard declines, we go on without a trial.
             if any(self._others()):
                 self._guarded(release, partial(migration.try_switch, is_small))
             yield from self._await_others(PREPARED, convert)
@@ -541,7 +555,8 @@ class MigrationDriver:
                 yield from self._submit(MIGRATE, "load", store_name, items)
 
         yield from self._await_others(PREPARED, leases.extend_if_due)
-        # The empty dict is for changes to the versions of commands, which only old logs have.
+        # In old logs, the last argument changes the cluster's agreement on which version of each
+        # command runs. We leave that agreement as it is.
         yield from self._switch(migration.release, MIGRATE, "replace", entry.encode(), {})
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
@@ -603,7 +618,8 @@ class MigrationDriver:
         if not self.is_shared(release):
             raise TryAgain
         self._remember_code(release)
-        # While this is set, the node holds back reads. `switched` makes it resume them.
+        # While this is set, the node holds back reads, so that they are answered by the new class.
+        # `cluster.switched()` resumes them, whether or not the step has taken effect.
         self.is_switching = True
         try:
             yield from self._submit(name, *step)

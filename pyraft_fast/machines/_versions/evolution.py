@@ -2,16 +2,20 @@
 
 A field may be removed, because its data stay as those of an unknown field. A type may be widened.
 But if `title` vanishes and `subject` appears, the release must say whether that is a rename, or
-every subject would seem empty. It is refused here if `subject` could hold the titles. `renames`
-asks about all other pairs.
+every subject would seem empty. It is refused here if `subject` could hold the titles, or if the
+two names share a word. For all other pairs, the module `renames` only produces a warning.
 
 `Release.evolution` makes an `Evolution` for one field of a machine. It calls `compare_field` if
 both classes have that field, `bring_back` if only the new one does, and `remove` if only the old
-one does. Any loss makes the node refuse the class, unless it is a rollback.
+one does. Any loss makes the node refuse the class, unless it is a *rollback*: a class of this
+version that has been recorded before, as its checksum in `CatalogEntry.former` shows. Undoing a
+widening or an addition can look like a loss, and a program must be able to leave a bad release.
 
-`aligned` and `in_terms_of` rewrite two descriptions so that they spell the same type in the same
-way. `differences` is the strict comparison, which reports every removed field, and without
-`may_grow`, every addition too. A type `is_bare` if its values are stored without msgpack.
+`aligned` expands the references in two large descriptions, and leaves small ones as they are.
+`in_terms_of` translates the names that another Python or library gave to the alternatives at one
+path, so we call it at each. `differences` is the strict comparison, which reports every removed
+field, and without `may_grow`, every addition too. A type `is_bare` if its values are stored without
+msgpack.
 """
 
 from __future__ import annotations
@@ -63,10 +67,12 @@ class Evolution:
         self._stated = stated
         self._dropped = dropped
         self.losses: list[str] = []  # why the class cannot use the data, each with its advice
-        self.removed: dict[str, Type] = {}  # by path
-        # The new fields of records by path, except those that `Stored` declares to be new.
+        self.removed: dict[str, Type] = {}  # by path, for `CatalogEntry.removed`
+        # The new fields of records by path, for `renames`. Those that come back after a removal are
+        # left out, and so are those that `Stored` declares to be new.
         self.added: dict[str, Type] = {}
-        self.notes: list[str] = []  # new values that the earlier release cannot read
+        # New values that the earlier release cannot read. `_tools.replay.forecast` reports them.
+        self.notes: list[str] = []
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
         """Compare a whole field of a machine."""
@@ -114,7 +120,7 @@ class Evolution:
                     self._compare(where + part, inner, new[name][part])
                 if name != "set":
                     continue
-                # Without that field, two elements could become equal, and the set would lose one.
+                # If the elements lose a field, two could become equal, and the set would lose one.
                 for path in [*self.removed][known:]:
                     self.losses.append(f"{path} is no longer declared, but tells elements apart")
 
@@ -164,7 +170,8 @@ class Evolution:
         """Note that the stored field `part` is not declared, and add a loss if it may be renamed.
 
         `came` has the new fields beside it, and `gone` counts the removed ones. Returns the heir
-        that the loss names, or "" if there is none, or if that has data from an earlier release.
+        that the loss names, so that the caller does not also report it as new. Returns "" if there
+        is none, or if the heir is in `earlier`: `bring_back` must still check its old data.
         """
         path = where + part
         heirs = [] if path in self._dropped else self._heirs(where, part, old, came)
@@ -172,12 +179,14 @@ class Evolution:
         unseen = [other for other in heirs if where + other not in self._earlier]
         if not unseen:
             # A rollback goes ahead in spite of any losses, so the catalog needs this even if we
-            # report one below.
+            # report one below. With an unseen heir, we take the field for renamed and not for
+            # removed: a rollback's returning fields are in `earlier` if they have left data.
             self.removed[path] = old
         if not heirs:
             return ""
 
         heir = unseen[0] if unseen else heirs[0]
+        # `own` is the heir's name in the program, which may differ from its stored name.
         own = self._stated.get(_name(heir), _name(heir))
         stored = f'name="{_name(part)}"'
         if not self._could_hold(old, came[heir]):
@@ -187,7 +196,9 @@ class Evolution:
         else:
             advice = f"declare `{_line(own, came[heir], stored)}`; if that is another field"
 
-        # The other way out is to call the heir new, under a name that holds no old data.
+        # The other way out is the annotation `apart`, which calls the heir new. For `subject`, that
+        # is usually `Stored(name="subject")`. But if the heir has another stored name now, and a
+        # removed field has left data under "subject", we suggest "subject2".
         own_path = (where + heir).removesuffix(_name(heir)) + own
         is_taken = own != _name(heir) and own_path in self._earlier
         apart = _line(own, came[heir], f'name="{self._unused(own_path) if is_taken else own}"')
@@ -227,7 +238,8 @@ class Evolution:
     def _could_hold(self, old: Type, new: Type) -> bool:
         """Whether a field of type `new` could be a renamed `old`.
 
-        For two tables, it is enough that their keys have the same type.
+        For two tables, it is enough that their keys have the same type. The result only makes us
+        ask. Once the program declares the rename, `compare_field` checks the values too.
         """
         if TABLE in old and _keys(old) == _keys(new):
             return True
@@ -243,7 +255,8 @@ def _name(path: str) -> str:
 def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
     """Whether `Stored` calls a field new, by giving it its own name or that with a number.
 
-    Any other name may be a mistake, such as the name that it had between two renames.
+    Any other name may be a mistake. If `title` became `subject` and then `topic`, its data are
+    still under "title", and `Stored(name="subject")` on `topic` would hide them.
     """
     own = stated.get(stored_name)
     return own is not None and bool(re.fullmatch(rf"{re.escape(own)}\d*", stored_name))
@@ -312,7 +325,7 @@ def _by_name(parts: Type) -> dict[str, Type]:
 
 
 def _line(part: str, described: Type, argument: str) -> str:
-    """The declaration of a field with a `Stored`. Dots stand for a type that has parts."""
+    """The declaration of a field with a `Stored`. Dots stand for a type outside PYTHON_NAMES."""
     title = " | ".join(described) if described.keys() <= PYTHON_NAMES else "..."
     return f"{_name(part)}: Annotated[{title}, Stored({argument})]"
 

@@ -1,7 +1,8 @@
 """Cuts the result of a large `migrate` into pages for the log.
 
-The switch must take no time, so it cannot apply a million changes. Instead, each store that changes
-gets its whole next contents in its spare store, and the switch exchanges the two.
+A node serves nobody while it applies the switch, so that entry cannot have a million changes.
+Instead, each store that changes gets its whole next contents in its spare store, and the switch
+exchanges the two.
 """
 
 from __future__ import annotations
