@@ -70,6 +70,7 @@ class Config(Machine):
 
     def _set(self, name: str, value: str | None, expected: int | None) -> int:
         known = self.entries.get(name)
+        # A removed name has the version of its removal, so `expected=0` means "never set".
         before = 0 if known is None else known.version
         if expected is not None and expected != before:
             raise Changed(f"{name!r} is of version {before}, not {expected}")
@@ -89,6 +90,7 @@ class Config(Machine):
     def newer(self, version: int = 0, wait: float | None = 0) -> News:
         """Returns the changes since `version`, waiting up to `wait` seconds for one."""
         if version >= self.version:
+            # This never returns. The read starts again after a change, or answers `otherwise`.
             self.wait(wait, otherwise=News(version, {}))
 
         # Versions that have been overwritten since are no longer in `names`, and are skipped.

@@ -150,7 +150,7 @@ class Limits(Machine):
         A daily limit may pass the seconds until midnight: 7,200 at 22:00, and 3,600 at 23:00. Both
         calls mean the same window, which we recognize by its end and its limit.
         """
-        if not is_upgraded(self):  # there is only one window for each name
+        if not is_upgraded(self):  # as in release 0.6, each name has only one window
             return True
 
         table, key = self._usage_at(name, window)
@@ -164,7 +164,9 @@ class Limits(Machine):
         tolerance = min(SAME_END_SECONDS, window.seconds / 10)
         if not abs(seconds - left) <= tolerance:
             return False
-        # Below that level, a call without a limit never finds a window by its end.
+        # For `use`, the limit must match too, since two different limits may end together by
+        # chance. Below the level WINDOWS_BY_END, calls without a limit also come here, and never
+        # match.
         if limit is not None or self._work.store.level < rules.WINDOWS_BY_END:
             return limit == window.limit
 

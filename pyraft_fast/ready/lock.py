@@ -42,8 +42,9 @@ from pyraft_fast.ready.locks import Locks
 
 TRANSIENT_ERRORS: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # as during an election
 
-# After these errors from `withdraw`, we fall back on `release`. A node of release 0.6 lacks the
-# command, and a user's permissions may not include it.
+# After these errors from `withdraw`, we try `release` instead. A node of release 0.6 lacks the
+# command, and a user's permissions may not include it. TryAgain also means that `withdraw` has not
+# run. We do not retry it, so `release` is our last chance to free the lock before its lease ends.
 WITHDRAW_REFUSALS: Final = (CommandError, NoPerm, TryAgain)
 RETRY_SECONDS: Final = 0.1
 CLEANUP_SECONDS: Final = 1.0  # how long a cancelled task waits for its lock to be freed
@@ -55,6 +56,8 @@ class NotFree(RaftException, TimeoutError):
     """The lock did not become free within the wait time."""
 
 
+# We judge by our own count of the lease, so the cluster may in fact still have held the lock for
+# us. A forked child that leaves its parent's block gets this error too.
 class LockLost(RaftException):
     """The lease expired before the block ended, so someone else may have held the lock."""
 
@@ -138,6 +141,8 @@ class Lock:
             asked = steady_seconds()
             pause = min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
+                # A refusal leaves `_held_until` to run out. If the block has ended meanwhile, we
+                # must not set it, since it may belong to the next block.
                 if self._locks.renew(self.name, self._owner, self.lease) and not ended.is_set():
                     self._held_until = asked + self.lease
                 pause = self.lease / 3
@@ -188,6 +193,8 @@ class Lock:
             asked = steady_seconds()
             pause = min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
+                # Unlike the thread, this task is cancelled when its block ends, so it needs no
+                # `ended`.
                 if await self._locks.renew(self.name, self._owner, self.lease):
                     self._held_until = asked + self.lease
                 pause = self.lease / 3
@@ -205,6 +212,7 @@ class Lock:
         if not was_held and kind is None:
             raise self._lost_error()
 
+    # These two take `owner` as an argument, because they may go on after `_end` has cleared it.
     async def _release_in_loop(self, owner: str) -> None:
         with suppress(RaftException):  # the lease expires anyway
             await self._locks.release(self.name, owner)
@@ -245,10 +253,10 @@ class Lock:
         if token is None:
             raise NotFree(f"lock {self.name!r} was not free within {self.wait} s")
 
-        # We count the lease from when we asked, so after a long wait little of it may be left. The
-        # caller then takes the lock once more, which gives its holder a fresh lease at once. If
-        # that returns the same token, we accept it however long it took, or a slow network would
-        # keep us asking forever.
+        # We count the lease from when we asked, so after a long wait little of it may be left. We
+        # then leave `_is_acquired` False, and the entry loop calls `take` again, which gives us a
+        # fresh lease at once. If that returns the same token, we accept it however long it took, or
+        # a slow network would keep us asking forever.
         is_quick = steady_seconds() < self._asked_at + self.lease / 3
         self._is_acquired = is_quick or token == self.token
         self.token = token

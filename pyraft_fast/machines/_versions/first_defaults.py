@@ -1,8 +1,11 @@
 """Keeps a new field's first default until the leader has stored it in all old items.
 
 Release 2 adds `vat: int = 19`, and release 3 changes that to 7 while half of the invoices still
-lack the field. They have read 19, and must go on doing so. So the catalog has the defaults of a
-field's records for as long as it is being filled; see `completion`.
+lack the field. They have read 19, and must go on doing so. So the catalog keeps the 19 until
+`completion` has stored it in all invoices.
+
+This covers only constants. If release 3 gives `vat` a generated default instead, the remaining
+invoices get the factory's value.
 """
 
 from __future__ import annotations
@@ -35,12 +38,13 @@ def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
 
 
 def constant_defaults(form: ValueType) -> dict[str, bytes]:
-    """The stored form of the defaults of a type's records by path, except those of factories."""
+    """Return the constant defaults in a type, encoded, under paths such as ".vat"."""
     found = {}
     for path, _, field, codec in _fields(form):
         with suppress(ValidationError, TypeError, ValueError, OverflowError):  # as in `n: int = ""`
             # `missing` comes from `Stored(missing=...)`, which says what old items get, and so wins
-            # over the default. `default` takes the preceding fields, which a constant ignores.
+            # over the default. `default` is a function of the preceding fields' values. A constant
+            # needs none of them, so we pass an empty dict.
             value = field.default({}) if field.default and field.missing is UNSET else field.missing
             found[path] = encode(codec.lower(value, STORE))
     return found
@@ -63,12 +67,14 @@ class FirstDefaults:
                 self._first[record, field.stored_name] = changed[path]
 
     def completed(self, form: ValueType, stored: Any) -> Any:
-        """Return a stored value with the first default in each such field that it lacks."""
+        """Return a stored value in which missing fields have the defaults given to `add`."""
         # Only records have defaults, and they are stored as msgpack bytes.
         if not form.classes or type(stored) is not bytes:
             return stored
         data, is_changed = decode(stored), False
         with suppress(ValidationError):  # the command that decodes it reports that
+            # Each `record.data` is a part of `data`, which `_complete` changes in place.
+            # `record.value` is the decoded object, which has the class's present defaults.
             for record in [*records_in(form.codec, data, form.fetch(stored))]:
                 is_changed |= self._complete(record)
         return encode(data) if is_changed else stored

@@ -32,7 +32,7 @@ from pyraft_fast.protocol._failures import RemoteTraceback
 
 logger = get_logger(__name__)
 
-SECONDS_MAX: Final = 3600
+SECONDS_MAX: Final = 3600  # after which the child ends itself
 LENGTH_BYTES: Final = 4
 WARNINGS_MAX: Final = 1000  # a `migrate` may warn about each of a million items
 
@@ -54,6 +54,8 @@ class ForkedJob:
     def __init__(self, function: Callable[[], Iterable[Any]], folder: str) -> None:
         file: IO[bytes] = tempfile.TemporaryFile(dir=folder or ".")  # noqa: SIM115 - see `close`
         work = partial(_run, function, os.getpid())
+        # The one file is both ends of the child's `channel`. `runs_program` says that the child
+        # calls the user's code.
         self._child = ForkedChild(work, (file, file), runs_program=True)
 
     @property

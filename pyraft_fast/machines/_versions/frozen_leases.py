@@ -9,7 +9,7 @@ leader fails, all leases get back the time of the election, as after any outage.
 then lets the machine take writes.
 
 A *lease* is an item with a deadline in a `Leases` field, which `PausedTtlTable` implements. The
-store `ttl_pause.TABLES` lists the names of such tables.
+store `ttl_pause.TABLES` lists such a table once it has had a deadline.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ class FrozenLeases:
         self._covered_until = now()  # the extensions so far make up for a freeze until then
         self._since_fork_ms = 0  # the sum of those that the child process has not seen
 
-        # The `Leases` tables of the stored version, and those of the new class.
+        # The `Leases` tables of the stored version, and those of the new class, in which `migrate`
+        # may set the first deadlines.
         self._store_names: set[str] = set()
         transaction = plan.lineage.transaction
         # Below level 10, some nodes may not know the step "extend", so we extend nothing.

@@ -31,9 +31,11 @@ The flags that we set on a class's views
 
 Descriptions and levels
 -----------------------
-A class has two descriptions: `release.current`, and the one that pyraft-fast 0.8 gives it, which
-`is_former`. `release.description` is whichever kind the entry has, and `release.schema` and
+A class has two descriptions: `release.current`, and `release.former`, which is how pyraft-fast 0.8
+describes it. `release.description` is whichever kind the entry has, and `release.schema` and
 `labels` come from it. The rule `has_own_codecs` (level 9) lets new entries have the current kind.
+A description's flag `is_former` tells its kind. The method `Lineage.is_former` is unrelated, and
+recognises a rollback of the program.
 
 Other rules say which fields of the entry all nodes know, as `records_drops` does for `drops`. The
 rule `computes_writes` is False only in old logs.
@@ -186,6 +188,7 @@ class Lineage:
                 table.conversion = None
             elif entry.is_computed:
                 table.conversion = Conversion(table)
+            # In an old log, each node runs the converter. If ours lacks it, `_problems` says so.
             elif name in release.shape.steps:
                 step = release.shape.steps[name]
                 self.old_logs.resume_conversion(table, step, entry.converting[name])
@@ -201,6 +204,7 @@ class Lineage:
         `drops`, so we wait until its schema no longer has the fields.
         """
         entry = self._entry
+        # With no paths to drop, or no recorded class to roll back to, we need not wait.
         if not (release.dropped and entry.schema):
             return True
         if self.transaction.current_rules().records_drops:
@@ -281,6 +285,8 @@ class Lineage:
         recorded: dict[str, Any] = {"version": release.version, "schema": new.schema}
         recorded["labels"] = new.labels
         recorded["has_own_codecs"] = not new.is_former
+        # `_complete_fields` compares the entry's kind of description. If `new` is the other kind,
+        # it may show records that release 0.8 could not see, so we compare it too.
         recorded["complete"] = sorted(
             name
             for name in self._complete_fields(release)
@@ -315,6 +321,8 @@ class Lineage:
             recorded["secrets"] = new.secrets
             recorded["withdrawn"] = self._withdrawn(release)
             recorded["texts"] = self._texts(new)
+            # A field needs first defaults only until it is complete. Timers get none: the defaults
+            # of their arguments come from the writes' types, and not from the table's type.
             due = {*new.with_defaults} - {*recorded["complete"], *release.shape.timers}
             recorded["first_defaults"] = {
                 name: self._first_defaults(release, name, new) for name in due
@@ -328,10 +336,13 @@ class Lineage:
         former = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
         if self._retyped(release):
             # Earlier classes could not read what the retyped field is going to hold, so no rollback
-            # remains. Only -1 stays, by which `_legacy` marks a schema that was never recorded.
+            # remains. Only -1 stays, which is no checksum. It marks a state from level 2, whose
+            # Redis clients must keep getting that level's answers.
             return [at for at in former if at < 0]
-        # Two classes may differ only in ways that release 0.8's description does not show. We drop
-        # this class's checksum of that kind, or the other one would pass for a rollback.
+        # Suppose classes A and B differ only in ways that release 0.8's description does not show,
+        # so that they share a `former_checksum`. When we record A's current description, we drop
+        # that checksum. Otherwise `is_former` would take B for a rollback, and B's types would go
+        # unchecked.
         return [at for at in former if new.is_former or at != release.former_checksum]
 
     def _texts(self, description: Description) -> dict[str, dict[str, bool]]:
@@ -359,6 +370,8 @@ class Lineage:
         removed = dict(self._entry.removed)
         migrated = release.migrated if release.version != entry.version else ()
         schema = entry.schema_with_removed
+        # Besides the recorded fields, look at removed ones that this class declares again. Their
+        # records may come back with fewer fields than they were stored with.
         for name in sorted(entry.schema.keys() | (schema.keys() & release.schema.keys())):
             if self.holds(name, schema):
                 removed |= release.evolution(name, entry).removed
@@ -400,7 +413,10 @@ class Lineage:
         return {name: lost for name, lost in members.items() if lost}
 
     def _retyped(self, release: Release) -> set[str]:
-        """The empty fields to which a class gives a type that does not include their old one."""
+        """The fields to which a class gives a type that does not include their old one.
+
+        We do not check that they are empty. If one has data, `_problems` refuses the class.
+        """
         entry = self._entry
         if entry.version != release.version or self.is_former(release):
             return set()
@@ -432,6 +448,8 @@ class Lineage:
             return False
         if rules.records_drops and entry.drops != sorted(release.dropped):
             return False
+        # This rule begins at level 6, like `keeps_removed_fields`, under which `record` sets these
+        # three fields. If we asked for more than it sets, the leader would record for ever.
         if rules.records_timer_calls and not (
             self._has_calls(release)
             and entry.secrets == release.description.secrets
@@ -454,6 +472,8 @@ class Lineage:
         entry = self.entry
         if not self.transaction.current_rules().keeps_removed_fields:
             return []
+        # The step "filled" takes a deleted path out of `removed`. One that is listed there again
+        # may have data again.
         done = {*entry.dropped} - entry.removed.keys()
         return sorted(release.dropped.keys() - done)
 
@@ -485,6 +505,8 @@ class Lineage:
             for name, stored in release.shape.defaults.items()
             if name not in fields.data
             and packb(stored) != packb(fields.defaults[name])
+            # Different bytes may decode to equal values, as when a record has gained a field. With
+            # a generated default we cannot compare them, since each decoding may differ.
             and not fields.forms[name].has_generated
             and fields.forms[name].fetch(stored) != fields.forms[name].fetch(fields.defaults[name])
         ]
@@ -584,6 +606,7 @@ class Lineage:
         # A rollback must stay possible, even though the newer class has widened a type.
         if not self.is_former(release):
             problems += [loss for name in entry.schema for loss in self._losses(release, name)]
+            # A removed field that is declared again must fit the data that it has left behind.
             for name in release.schema.keys() & entry.removed.keys():
                 problems += release.losses(name, entry)
 
@@ -627,9 +650,13 @@ class Lineage:
     # Commands
 
     def refusal(self, name: str, version: int = 0) -> RaftException | None:
-        """Why this node cannot run a command now, in `version` if one is given."""
+        """Return why this node cannot run a command now, or None if it can.
+
+        A `version` is refused here only if the state has passed it. `admit` makes the full check.
+        """
         active = self.active
-        # A conflict counts if it is about the state that the command would run on.
+        # `conflict` dates from the last `examine`. `active` differs from `version` only if the
+        # machine now has no state, and then there is nothing to misread.
         if self.conflict and (active == self.version or active not in self.releases):
             return TryAgain(f"'{name}' was not executed: {self.conflict}")
         if active not in self.releases:

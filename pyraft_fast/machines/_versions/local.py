@@ -4,7 +4,7 @@ A user's test is worth something only if it takes the path that production takes
 So we replace the driver's surroundings, and none of its decisions. There are no other nodes to wait
 for, no snapshot is written, and what would run in a child process runs in this one.
 
-A driver's *job* is a generator. It proposes one log entry through its host, and yields until that
+A driver's *job* is a generator. It proposes log entries through its host, and yields until each
 is applied. `LocalHost` only collects the entry, and `local_entries` hands it to its caller before
 it resumes the job. Since this host lists no nodes, every class counts as shared.
 """
@@ -41,7 +41,7 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
         # resolve it, but cannot begin while an earlier one is still converting.
         if lineage.conflict and (lineage.entry.converting or lineage.next is None):
             raise CommandError(lineage.conflict)
-        # Nothing serves here, so the release as a whole needs no rehearsal before its real run.
+        # The last argument would rehearse the whole release. Nothing serves here, so we skip that.
         drivers.append(LocalDriver(lineage, host, executor, lambda: drivers, lambda: None))
 
     # The drivers wait for each other, so they take turns, as they do on a leader's loop.
@@ -66,6 +66,7 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
     for lineage, driver in zip(lineages, drivers, strict=True):
         if driver.failure is not None:
             raise driver.failure
+        # The conflict may be new, since we examine a machine again after each switch.
         if lineage.conflict and lineage.next is None:
             raise CommandError(lineage.conflict)
 
@@ -137,6 +138,8 @@ class LocalDriver(MigrationDriver):
             next(self._job)
         except StopIteration:
             self._job = None
+            # A new job that ends without waiting has proposed nothing. An older one has made
+            # progress, for which another driver may be waiting, so all get one more turn.
             return was_busy
         except TryAgain:
             self._job = None
@@ -159,6 +162,7 @@ class LocalDriver(MigrationDriver):
         return function()
 
     def _back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:
+        """Write no backup. The `yield` makes this a generator, as the driver expects."""
         yield 0.0
         return ""
 

@@ -46,8 +46,7 @@ class Signature(msgspec.Struct, array_like=True):
     """The parameters and the answer of a write."""
 
     # A checksum of the write's parameters and answer, and of its machine's whole schema and labels.
-    # So a new field in the state changes it too. A batch's `code` is the sum over its calls, plus
-    # 1.
+    # So a new field in the state changes it too. `_code_of` adds these up for a batch.
     code: int
     version: int
     since: int  # the version since which it has meant the same
@@ -178,6 +177,7 @@ class Outlines(PeerReleases):
         """
         for name, lineage in self._lineages().items():
             ours, theirs = outline.machines.get(name), other.machines.get(name)
+            # Fields are comparable only within one version. A migration may change any of them.
             if ours is None or theirs is None or ours.version != theirs.version:
                 continue
             added = ours.fields - theirs.fields

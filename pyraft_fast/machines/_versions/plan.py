@@ -1,4 +1,4 @@
-"""What a migration will do to each field, and the checks that it can read the stored data.
+"""Works out what a migration will do to each field, and checks that it can read the stored data.
 
 Stored bytes do not say what they mean: 100 may be euros or cents, and 2 may be PAID or HELD. The
 catalog has their types, and only the chain of classes has their units. So these checks compare the
@@ -78,7 +78,7 @@ class Plan:
     def check(self) -> None:
         """Raise CommandError if the migration could misread or overwrite data.
 
-        An empty field needs no check, so call this again whenever the data may have changed.
+        Some checks skip empty fields, so call this again whenever the data may have changed.
         """
         self._check_source()
         self._check_unclaimed_converters()
@@ -111,6 +111,7 @@ class Plan:
             return
         version = self.release.version
         stores = stores_of(self.lineage.transaction.databases, self.lineage.name)
+        # A machine that has stored only its version has no data to misread.
         if any(name != VERSION for store in stores for name in dict.keys(store.data)):
             raise CommandError(
                 f"the data have version {self.source}, but this program has neither that class nor "
@@ -150,6 +151,8 @@ class Plan:
             if base.shape.kind not in kind.__mro__[1:]:
                 continue
             undone = _fields_changed_by_both(base, stored)
+            # With None, both classes have only a `migrate`, so we cannot name a field. Any
+            # converter in the new class then satisfies this check.
             if undone is None and not self.steps:
                 raise CommandError(
                     f"version {self.source} may have undone the `migrate` that this class "
@@ -238,8 +241,8 @@ class Plan:
 def _fields_changed_by_both(base: Release, later: Release) -> set[str] | None:
     """The fields that two migrations may both have changed, or None if that may be any.
 
-    We cannot see what a `migrate` changes. So we suspect it only if `later` does not inherit from
-    `base`, and may thus be undoing its work. Version 1 has no migration to undo.
+    We cannot see what a `migrate` changes. So a `migrate` counts only if `later` does not inherit
+    from `base`, and may thus be undoing the work of `base`. Version 1 has no migration to undo.
     """
     first, second = set(base.shape.steps), set(later.shape.steps)
     if base.version == 1 or issubclass(later.shape.kind, base.shape.kind):

@@ -48,9 +48,8 @@ from pyraft_fast.machines._versions.outlines import Outlines
 from pyraft_fast.machines._versions.renames import open_questions
 from pyraft_fast.machines._versions.steps import MigrationSteps
 
-INTERNAL_MACHINES: Final = (
-    "leader-tasks",
-)  # machines that a node adds by itself, while it needs them
+# The machines that a node adds by itself, while it needs them.
+INTERNAL_MACHINES: Final = ("leader-tasks",)
 
 
 class Registry(MachineVersions):
@@ -171,6 +170,7 @@ class Registry(MachineVersions):
         # A machine that is recorded, or has older data of its own to migrate, is not new.
         if lineage.entry.version or lineage.next or lineage.name in INTERNAL_MACHINES:
             return ""
+        # We cannot see which machines a `migrate` uses, so we wait for any that is due.
         if self._has_versions:
             for name, other in self.lineages.items():
                 due = [later for at, later in other.releases.items() if 0 < other.version < at]
@@ -220,7 +220,7 @@ class Registry(MachineVersions):
                 self._transaction.begin(method.name, False, False)
                 try:
                     timers += [(method.name, timer) for timer in look(release.tables[field])]
-                except TryAgain:  # they are still being indexed
+                except TryAgain:  # as while the timers' index is being built
                     if is_strict:
                         raise
                 finally:
@@ -426,6 +426,7 @@ class Registry(MachineVersions):
             return "" if self._is_rolled_out(awaited) else f"the migration of {awaited}"
         if lineage.next is None or self._is_rolled_out(lineage.name):
             return ""
+        # The node is still of use if the class in charge accepts even one of the new class's calls.
         for method in lineage.newest.shape.methods.values():
             if method.serves(lineage.active) and not lineage.refusal(method.name):
                 return ""
@@ -463,6 +464,7 @@ class Registry(MachineVersions):
         databases = self._transaction.databases
         entry = catalog.entry_of(databases, name)
         version = self.stored_version(name)
+        # The store that is named after the machine itself holds its single values.
         tables = [store for store in catalog.stores_of(databases, name) if store.number != name]
         conflict = self.lineages[name].conflict if name in self.lineages else ""
         return {

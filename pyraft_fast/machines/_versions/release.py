@@ -79,7 +79,8 @@ def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
 def _relies_on(kind: type[Machine], base: Any) -> bool:
     """Whether a class inherits fields that only the converters of its base class bring up to date.
 
-    With `class V3(V2, earlier=[V1])`, V1's euros would otherwise be read as V2's cents.
+    With `class V3(V2, earlier=[V1])`, V1's euros would otherwise be read as V2's cents. A class
+    with its own `migrate` gets the stored version as an argument, and is trusted to handle it.
     """
     if base.machine_name != kind.machine_name or "migrate" in vars(kind):
         return False
@@ -130,7 +131,7 @@ class Release:
         self.migrated = {*steps, *(step.source for step in steps.values()), *self.shape.drops}
 
     def part_of(self, field: str) -> StoreView:
-        """The store that holds a field."""
+        """The view of the store that holds a field."""
         return self.tables.get(field, self.machine._fields)
 
     def awaits_defaults(self) -> bool:
@@ -164,9 +165,10 @@ class Release:
     def recorded_generated(self, stored: catalog.CatalogEntry) -> set[str]:
         """Return the fields whose generated defaults can be stored even during a rollout.
 
-        A field qualifies if the recorded schema already has all its records' fields with such a
-        default. All nodes have then had them, so we store nothing that only this node's class
-        wants. Fields in which this class drops something are left out.
+        Suppose `Order.id` is the only generated default in `orders`. Then `orders` qualifies if its
+        recorded type already has an `id`; we compare names, and not whole paths. All nodes have
+        then had that `id`, so it is not only this node's class that wants it. A field is left out
+        if this class drops a path in it, and waits for the full pass in `completion`.
         """
         recorded = set()
         candidates = set(self.with_generated) - set(self.dropped.values())
@@ -263,7 +265,8 @@ class Release:
         """
         rules = self.machine._work.current_rules()
         # `Evolution` allows removed fields, which the catalog can record only from level 6. Old
-        # logs get the stricter comparison of `schema.losses`.
+        # logs get the stricter `schema.losses`. That needs a recorded type, so a field without one
+        # always goes to `Evolution`, which checks it against the data of removed fields.
         if field not in stored.schema or (may_grow and rules.computes_writes):
             evolution = self.evolution(field, stored)
             problems = [*evolution.losses]
@@ -286,6 +289,9 @@ class Release:
         """The enum members that callers of the stored class send by another number."""
         problems = []
         for name in sorted(stored.calls.keys() & self.description.calls.keys()):
+            # Keep the labels that are all digits, like PAID's "2". This leaves out others, such as
+            # the positions of parameters, which `timer_losses` checks. It skips negative numbers
+            # too.
             old = {
                 path: {member: value for member, value in names.items() if value.isdigit()}
                 for path, names in stored.calls[name].items()
@@ -305,6 +311,8 @@ class Release:
         problems += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
         if self.version != stored.version:
             # A record that has lost one field and gained another may have gone from euros to cents.
+            # Within a version, the timers' table checks for such a rename when it reads the
+            # arguments.
             problems += replacements(where, old, new)
         return problems
 
@@ -313,6 +321,8 @@ class Release:
         form = self.shape.value_forms.get(field)
         old = stored.schema.get(field)
         new = self.schema
+        # A removed field may have been renamed to another field of the machine. For a field that
+        # remains, the `Stored(name=...)` annotations that matter are those inside its records.
         stated = self.shape.stated if form is None else form.traits.stated
         evolution = Evolution(stored.removed, stated, self.dropped)
 
@@ -331,7 +341,8 @@ class Release:
             came = {name: new[name] for name in heirs if name not in stored.schema}
             evolution.remove("", field, old, came, len(stored.schema.keys() - new))
             # Timers in a removed field would never fire, so that is a loss too. A rollback may
-            # still leave them behind, since `Lineage` ignores its losses.
+            # still leave them behind, since `Lineage` does not check the types of a class that
+            # returns.
             if is_timers(old) and not evolution.losses:
                 evolution.losses += differences(field, old, None)
         return evolution
@@ -366,7 +377,7 @@ class Release:
 
     @cached_property
     def types(self) -> dict[str, Any]:
-        """For each write, the types that a node must know to lose no part of a value.
+        """For each command, the types that a node must know to lose no part of a value.
 
         Their checksum travels with a batch, and shows whether its sender has the same types.
         """

@@ -69,6 +69,7 @@ def _changed_release(lineage: Lineage) -> Release | None:
     release = lineage.next or lineage.releases.get(lineage.active)
     if release is None or lineage.conflict or _is_ready_made(release):
         return None
+    # A rollback (`is_former`) only brings back the fields of an earlier class.
     if release.schema == lineage.entry.schema or lineage.is_former(release):
         return None
     if lineage.awaited() or (lineage.next and release.runs_migrate(lineage.version)):
@@ -104,6 +105,7 @@ def _added(lineage: Lineage, release: Release) -> Iterator[tuple[str, Type]]:
         if field in entry.schema:
             for path, inner in release.evolution(field, entry).added.items():
                 yield f"{lineage.name}.{path}", inner
+        # A removed field that is declared again gets its own data back, so it is not new.
         elif field not in entry.removed and not is_stated_new(field, release.shape.stated):
             yield f"{lineage.name}.{field}", described
 

@@ -34,6 +34,7 @@ def check_losses(plan: Plan) -> None:
         if name in plan.release.migrated or not plan.holds(name):
             continue
         for loss in plan.release.losses(name, plan.stored):
+            # The loss is harmless if `migrate` has replaced or removed every unexpired value.
             if TABLE in stored:
                 table = plan.release.tables.get(name)
                 is_replaced = table is not None and all(
@@ -55,7 +56,9 @@ def check_timers(plan: Plan) -> None:
     kept = {name for name, method in shape.methods.items() if method.serves(plan.source)}
     for field in sorted(shape.timers.keys() - {*plan.steps, *plan.drops}):
         table = plan.release.tables[field]
-        # Count the timers by their write, without those that `migrate` has set or removed.
+        # Count the stored timers by their write, without those that `migrate` has set, removed or
+        # edited in place. `_is_replaced` would miss the edits. So any timer in `changes` counts as
+        # dealt with, even if its arguments are the same.
         waiting = commands_in(table, {*table.set_names, *table.changes})
         converting = f"change them with @converts({shape.attribute(field)!r})"
         for command in sorted(waiting):
@@ -71,14 +74,18 @@ def check_timers(plan: Plan) -> None:
 
 
 def check_dropped(plan: Plan) -> None:
-    """Refuse to delete what `migrate` has just stored. It may reset a field, as to 0 or []."""
+    """Refuse a `migrate` that stores values in a field which `drops` then deletes."""
     release = plan.release
     for field in sorted(release.schema.keys() & plan.drops):
         view = release.part_of(field)
         names = view.changes.keys() if field in release.tables else view.changes.keys() & {field}
         for name in names:
+            # `view.data` has the stored items. A value that is not among them is new even without
+            # an assignment, as when `migrate` appends to a list that had only its default.
             is_new = _is_replaced(view, name) or name not in view.data
-            # An empty or zero value is only a reset, so deleting it loses nothing.
+            # We allow empty and zero values, so that `migrate` can reset a field that it has
+            # copied. In a table, `stock["a"] = 0` therefore passes too, and is deleted with the
+            # rest.
             if is_new and view.changes[name] is not None and view.fetch(name):
                 attribute = release.shape.attribute(field)
                 advice = f", and call self.{attribute}.clear() first" * (field in release.tables)

@@ -89,7 +89,8 @@ def schema_of(shape: Shape, is_former: bool = False) -> Schema:
 def stored_type(form: ValueType, is_former: bool = False) -> Type:
     """The type of a whole value.
 
-    An `int` is stored as it is, but as msgpack if a NewType, alias or type variable stands for it.
+    An `int` is stored as it is (`is_simple`), but as msgpack if a NewType, alias or type variable
+    stands for it. The second kind gets another name, so that a change between them is a loss.
     """
     found = describe(form.codec, is_former)
     is_wrapped = is_bare(found) and not form.is_simple
@@ -228,6 +229,7 @@ def _positions(union: Tagged) -> dict[str, str]:
     found: dict[str, str] = {}
     for tag, codec in union.alternatives.items():
         kind = tag.rstrip("+")
+        # A record's tag is already the name of its class, so only other alternatives get labels.
         for inner in () if isinstance(codec, RecordCodec) else _class_names(codec):
             found.setdefault(f"the {kind} of {inner}", f"{kind} number {tag.count('+') + 1}")
     return found
@@ -356,6 +358,7 @@ def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Ite
         yield f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
     else:
         for name, parts in old.items():
+            # A field that gains or loses its default is still the same field, so we ignore the "?".
             stored = {part.removesuffix(OPTIONAL): schema for part, schema in parts.items()}
             declared = {part.removesuffix(OPTIONAL): schema for part, schema in new[name].items()}
             for part, schema in stored.items():

@@ -85,6 +85,7 @@ class MigrationSteps:
         # step. `outdate` makes all nodes skip their results, so that they run again.
         outdate(store)
         lineage = self._lineages.get(self._machine)
+        # These two decide which commands this node can run, so we compare them after the step.
         usable = lineage and (lineage.active, lineage.conflict)
         after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
         # Nodes compare this digest, and so notice if the step has had another effect on one.
@@ -154,8 +155,9 @@ class MigrationSteps:
     def _store_defaults(self, version: int, store_name: str, items: list[Any]) -> None:
         """Apply a `fill` that any node may send for its reads; see `default_writer`.
 
-        It leaves the serial alone. Otherwise each one would void the leader's step that is under
-        way.
+        This step has the machine's version in place of a serial, and does not raise the serial,
+        which would void the leader's step that is under way. A frozen machine ignores it: the
+        child's result would overwrite the defaults after a read had seen them.
         """
         if version == stored_version(self._databases, self._machine) and not self._entry.is_frozen:
             outdate(self._transaction.store)
@@ -165,6 +167,7 @@ class MigrationSteps:
         """Record that a field has all its defaults, and that the paths in `dropped` are deleted.
 
         `fill` does not report to the feed. So with `has_generated`, the feed's readers start over.
+        That flag says that generated or first defaults were stored, which readers cannot know.
         """
         if has_generated and self._transaction.feed is not None:
             self._transaction.feed.replaced()
@@ -208,6 +211,7 @@ class MigrationSteps:
         for store_name in entry.spare:
             swap(self._databases, store_name, store_name + SPARE)
 
+        # Any dict, even an empty one, makes `apply` announce the switch.
         self._commands = {}
         for table in entry.converting if is_all else ():
             self._entry = self.move(table, sys.maxsize)
@@ -226,8 +230,7 @@ class MigrationSteps:
                 name, stored = spare.data.popitem()
                 if name in store.data:  # or else it was removed after it was converted
                     store.data.keep(name, stored)
-            # The share of items that are done. The divisor is never 0, nor less than the items
-            # left.
+            # The share that is done. `max` prevents a division by 0 and a negative share.
             return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
 
         cursors = {
@@ -249,6 +252,7 @@ class MigrationSteps:
 
         def put(store: Store) -> None:
             for name, stored, deadline in zip(items[::3], items[1::3], items[2::3], strict=True):
+                # This stores the value as it is, with its deadline unless that is None.
                 store.load_thawed(name, stored, deadline)
 
         self._databases.change(store_name + SPARE, MIGRATE, put)
@@ -257,6 +261,7 @@ class MigrationSteps:
     def extend(self, store_names: list[str], gap_ms: int) -> CatalogEntry:
         """Extend the leases in these tables, and in their next contents; see `frozen_leases`."""
         for store_name in store_names:
+            # A table of the new class may not yet be listed among those that an outage extends.
             ttl_pause.register(self._databases, store_name)
             for store in map(self._databases.enter, (store_name, store_name + SPARE)):
                 ttl_pause.extend_store(store, gap_ms, self._transaction.store.now_ms)
@@ -278,7 +283,7 @@ class MigrationSteps:
         """Delete some items of a spare store. Freeing them all at once would stall the node."""
 
         def delete(store: Store) -> bool:
-            # This limits one entry to 8,000 items. The leader repeats the step until all are gone.
+            # That is usually 8,000 items. The leader repeats the step until all are gone.
             for _ in range(min(len(store.data), 4 * thresholds.migrated_items_max)):
                 store.clear_ttl(store.data.popitem()[0])
             if not store.data:
