@@ -74,7 +74,11 @@ class AsyncConnection(asyncio.BufferedProtocol):
         return line
 
     def expect_packed(self) -> None:
-        """Stop decoding replies as text, because those of `packed_calls` are msgpack."""
+        """Stop decoding replies as text, because those of `packed_calls` are msgpack.
+
+        Call this only while no reply is pending, since it discards the bytes that are not yet
+        parsed.
+        """
         self.is_packed = True
         self._parser = ReplyParser(text=False)
 
@@ -172,7 +176,7 @@ class AsyncConnection(asyncio.BufferedProtocol):
         for reply in replies:
             if waiting:  # otherwise the node is explaining why it closes the connection
                 answer = waiting.popleft()
-                if not answer.done():
+                if not answer.done():  # a cancelled receiver still uses up its reply
                     answer.set_result(reply)
         if self._is_draining and not waiting:
             self.close()

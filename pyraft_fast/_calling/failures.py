@@ -97,7 +97,8 @@ def failure_of(
     if refusal is not None:
         return refusal
 
-    # Split off the details, and then the code word and the space after it.
+    # Split off the details, and then the code word and the space after it. An attribute may hold an
+    # object of the program, whose class is also looked for in `module`, as in `_classes`.
     reply, details = read_details(reply, partial(unpack_object, script=module))
     message = str(reply)[len(reply.code) + 1 :]
 
@@ -105,7 +106,8 @@ def failure_of(
     kind: Any = known.get(reply.code) or _find_class(reply.code, module)
     originals = [] if details is None else _classes(details.classes, known, module)
     if kind is None and is_own_program:
-        # The code is ambiguous if the program keeps an earlier version's copy of the class.
+        # `_find_class` may give up if several classes declare the code, as when the program keeps
+        # an earlier version's copy. A worker runs the node's program, so the details can decide.
         kind = next((one for one in originals if getattr(one, "code", "") == reply.code), None)
     if kind is None:
         return ReplyError(str(reply))
@@ -127,7 +129,8 @@ def failure_of(
             text = text if details.text is None else details.text
             error = blend(base, message, originals, details.args, text)
     elif details is not None and is_other_class and kind.code in OURS:
-        # The program has raised a class of its own, which uses one of our codes.
+        # The program has raised a class of its own with one of our codes, such as a subclass of
+        # TryAgain. The code alone would give our class, and `except` for the subclass would miss.
         error = blend(kind, message, originals, details.args)
     else:
         error = _instantiate(kind, message)
@@ -165,8 +168,9 @@ def _restore(error: RaftException, details: Details) -> None:
 def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> list[type]:
     """The exception classes among these (module, name) that the program has imported.
 
-    Nothing is imported here. The machine's module stands in for one that goes by another name in
-    the node's process, as `__main__` does.
+    Each name gives at most one class: from `known`, or else from its own module, or else from the
+    machine's `module`. The last stands in for a module that goes by another name in the node's
+    process, as `__main__` does.
     """
     found = []
     for home, name in names:

@@ -34,7 +34,10 @@ from pyraft_fast.machines._versions.release import classes_of
 from pyraft_fast.protocol._tracing import TRACE_MODULE, current_trace
 
 M = TypeVar("M", bound=Machine)
-Ask = Callable[[list[Any]], Future]  # sends the words of a command, and may change them
+
+# Sends the words of a command. It may change them in place, to add the machine's version to the
+# name.
+Ask = Callable[[list[Any]], Future]
 
 
 class Proxy:
@@ -51,8 +54,9 @@ class Proxy:
     def __setattr__(self, name: str, value: object) -> None:
         shape = shape_of(self._kind)
 
-        # These are all the parts of the replicated state; `implicit` fields have no annotation.
-        # Assigning one on a proxy would seem to work, but change nothing in the cluster.
+        # Assigning a part of the replicated state on a proxy would seem to work, but change nothing
+        # in the cluster. `implicit` fields are those without an annotation. The shape lists fields
+        # by their stored names, and `attribute` gives their names in the class.
         if name in map(shape.attribute, (*shape.fields, *shape.tables, *shape.implicit)):
             raise AttributeError(
                 f"{self._kind.__name__}.{name} cannot be assigned from outside: call a method "
@@ -119,8 +123,9 @@ def _make_method(
             for at in range(count):
                 words.append(encoders[at](args[at]))
 
-        # Pass on the OpenTelemetry context, if the program has imported that library. PROGRAM marks
-        # a call as made in this process.
+        # Pass on the OpenTelemetry context, if the program has imported that library. PROGRAM lets
+        # a node in this process hand over the very objects that a read returns. The mark is not
+        # sent to other processes.
         traceparent = current_trace() if TRACE_MODULE in sys.modules else None
         return make_answer(ask(machine_call(words, PROGRAM, traceparent)), answer)
 
@@ -179,7 +184,8 @@ class _BlockingProxy(Proxy):
 
         def wait(*args: Any, **kwargs: Any) -> Any:
             if may_block:
-                # Register the wait, so that it can be ended if this thread must stop.
+                # Register the wait, so that a leader task can be interrupted in it when its node
+                # loses the leadership.
                 return blocked_threads.wait_for(call(*args, **kwargs))
             return call(*args, **kwargs).get(None)
 

@@ -10,6 +10,9 @@ possible, the caller writes to a socket itself, and reads the answer from it:
 
 The *relay loop* is the event loop that `_server.relay` runs in a background thread of each worker.
 
+A blocking command may wait for hours. In the pool, it would hold a connection all that time, and
+its thread would wake every POLL_SECONDS.
+
 Any thread may read any connection. So a call is answered even if its event loop has ended or is
 blocked: by a thread that waits for it, or else by a periodic sweep in the relay loop.
 
@@ -161,6 +164,7 @@ class NodeConnection:
             try:
                 self._write()
             except BlockingIOError:
+                # A pooled connection has no loop, so `wait_for` or the sweep writes the rest.
                 if self.loop is not None:
                     self._in_loop(self.loop.add_writer, self.fd, self._on_writable)
                 return
@@ -207,7 +211,7 @@ class NodeConnection:
 
         for kind, number, data in messages:
             call = self.calls.pop(number, None)
-            if call is None:
+            if call is None:  # `close` has already failed it
                 continue
             if self._pool is not None:
                 self._pool.append(self)
@@ -318,7 +322,8 @@ class NodeConnections:
         loop = loop_or_none()
         try:
             # These are the cases in the module's table: the pool, the shared connection, and that
-            # of the caller's loop.
+            # of the caller's loop. With `blocks`, the caller's loop is about to stand still, so we
+            # never choose its connection.
             if blocks and not call.operation.kind.waits and self._has_room():
                 self._pooled().send(call, message, False)
             elif loop is None or blocks or loop is self._loop:

@@ -2,7 +2,8 @@
 
 An `Operation` is one command and its attempts. Its driver calls `envelope` before each attempt,
 `failed` after one that fails, and `end` when it is over. A write has the same RAFT.ONCE number on
-every attempt, so it takes effect once. Other commands are sent as they are, and may run twice.
+every attempt, so it takes effect once. Other commands are sent as they are, and may run twice
+unless their kind has `may_repeat=False`.
 
 TRYAGAIN, CLUSTERDOWN and LOADING mean that an attempt had no effect. After UNCERTAIN or a lost
 connection, the write is *in doubt*, and sending it again reveals its outcome.
@@ -220,7 +221,8 @@ class Operation:
         if self.deadline == inf:
             return self._explained(error)
 
-        # An error that no retry would cure is final, unless it may hide an earlier success.
+        # An error that no retry would cure is final, unless it may hide an earlier success. A
+        # probe's error that gets this far counts as the write's stored answer, and is final too.
         if not (is_too_late or self._is_transient(error)):
             if was_probe or not self._stays_in_doubt(error):
                 return self._explained(error)
@@ -233,7 +235,9 @@ class Operation:
 
     def _stays_in_doubt(self, error: BaseException) -> bool:
         """Whether an earlier attempt may have taken effect, whatever this error says."""
-        if type(error) in (TooLate, Forgotten):  # The cluster has checked the session for these.
+        # The cluster has looked at the session before it sends these, so a probe would learn
+        # nothing more. Forgotten is itself an Uncertain, and tells the caller of the doubt.
+        if type(error) in (TooLate, Forgotten):
             return False
         return self._is_in_doubt and self.kind.is_write
 
@@ -246,10 +250,13 @@ class Operation:
         return pause if now + pause < self.deadline else self.timed_out()
 
     def _is_transient(self, error: BaseException) -> bool:
-        # OURS has the library's own error codes. A program's subclass with another code is final.
-        """Whether another attempt may fare better. The program's own errors are final."""
+        """Whether another attempt may fare better."""
         if not isinstance(error, RaftException):
             return isinstance(error, OSError)
+
+        # Uncertain must match exactly: its subclass Forgotten says that the answer is gone for
+        # good. OURS has the library's codes, so a program's subclass of TryAgain is retried only if
+        # it has no code of its own.
         return type(error) is Uncertain or (isinstance(error, SURELY_NOT) and error.code in OURS)
 
     def _is_too_late_by_mistake(self, error: BaseException, now: float) -> bool:
@@ -281,7 +288,10 @@ class Operation:
         return self.kind.waits and now - sent_at > SILENCE_SECONDS
 
     def _pause(self, member_count: int = 1) -> float:
-        """Return 0 until each member has been tried, then an exponential backoff with jitter."""
+        """Return 0 until each member has been tried, then an exponential backoff with jitter.
+
+        A program has only its own node. A client's subclass passes the number of its members.
+        """
         rounds = self.tries - member_count
         if rounds < 0:
             return 0.0

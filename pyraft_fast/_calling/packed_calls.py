@@ -67,16 +67,18 @@ def unpack_call(words: list[str], find: Callable[[str], FoundCommand | None]) ->
         raise CommandError("this connection carries only calls to machines")
 
     try:
-        # Decode only the outer list (depth 1). Lists and records in it become `PackedArgument`s,
-        # whose bytes can go into the log as they are.
+        # The RESP parser has made text of the word, and `raw` restores its bytes. Decode only the
+        # outer list (depth 1). Lists and records in it become `PackedArgument`s, whose bytes can go
+        # into the log as they are.
         arguments = unpack_words(raw(packed), 1)
     except (TypeError, ValueError, RecursionError) as error:
         raise CommandError(f"the arguments are not valid msgpack: {error}") from None
     if type(arguments) is not list or len(arguments) > ARGC_MAX:
         raise CommandError(f"the arguments are a list of at most {ARGC_MAX:,} values")
 
-    # The prefix PREPARED marks an argument that needs no further validation. A client must not be
-    # able to claim that, so such bytes are passed on as text.
+    # Bytes with the prefix PREPARED are an argument that needs no further validation. A client must
+    # not be able to claim that. The prefix has no meaning in a `str`, so we pass such bytes on as
+    # text, just as they would arrive from a Redis client.
     for at, argument in enumerate(arguments):
         if type(argument) is bytes and argument.startswith(PREPARED):
             arguments[at] = text(argument)

@@ -10,7 +10,8 @@ makes the attempts.
 Each write in flight needs a session, which the cluster has to store. So only `IN_FLIGHT_MAX` writes
 are in flight, and the others queue. A queued call's timeout restarts whenever a call ahead of it is
 answered: a long backlog only delays it, but an outage fails it. Reads have a queue of their own.
-Blocking commands bypass the queues, since they could hold their places forever.
+Blocking commands bypass the queues, since they could hold their places forever. No timer watches
+them either: their deadline is checked only after an attempt has failed.
 
 `finish` releases a call's session and its place among those in flight, and answers the caller.
 `set` only answers the caller. The first answer stands, so a `finish` after a timeout just cleans
@@ -89,6 +90,9 @@ class PendingCall(Future):
     ) -> None:
         """Schedule a retry, or end the call, as `Operation.failed` decides from these arguments."""
         sender = self._sender
+
+        # The operation must record any doubt before we clear `_is_sent`. Otherwise `time_out`, in
+        # another thread, could report a lost write as "did not happen".
         outcome = self.operation.failed(error, sender.clock.time(), is_lost, has_no_node)
         self.transport = None
         self._is_sent = False
@@ -225,7 +229,8 @@ class Sender:
         if operation.kind.waits:
             return True
 
-        # A plain call has no timeout, so we watch it only if it has to wait in the queue.
+        # A plain call has no timeout, so we watch it only if it has to wait in the queue. If it
+        # gets a deadline later, for a takeover, `Operation.failed` checks that between attempts.
         queue = call.queue = self._writes if operation.kind.is_write else self._reads
         has_place = queue.enter(call)
         if not (has_place and operation.is_plain):

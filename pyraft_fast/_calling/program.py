@@ -200,6 +200,8 @@ class ProgramCall(PendingCall):
         self, error: BaseException, is_lost: bool = False, has_no_node: bool = False
     ) -> None:
         """Retry or end the call. With a timeout, even an unknown command is worth a retry."""
+        # The name must be that of this call. A handler may also have run, and passed on the error
+        # for an unknown command that it has sent itself.
         is_unknown = isinstance(error, UnknownCommand) and error.name == self.cmd[0]
         if is_unknown and not self.operation.is_plain:
             # Our program has the command, so the node must be in a worker with another release.
@@ -244,8 +246,9 @@ class ProgramSender(Sender):
                 return engine.submit(words)
             return engine.submit_read(words, level, method.waits)
 
-        # A handler must not submit a write. The engine recognizes a handler by its thread, so a
-        # retry from the timer thread would get through. We submit directly, to have it refused.
+        # The engine refuses a write from the handler of a read or a write: the latter may run on
+        # every node and in every replay, and would send it each time. It recognizes a handler by
+        # its thread, so an attempt from the timer thread would get through. So we submit directly.
         if method.is_write and engine.in_handler():
             return engine.submit(words)
 
@@ -263,8 +266,9 @@ class ProgramSender(Sender):
         engine = self.node.engine
         words = self._with_real_name(words, 0)
 
-        # Two cases get no retries. A misspelt name should fail at once. And the engine must see a
-        # handler's call in the handler's own thread, as in `ask`.
+        # Two cases get no retries. A misspelt name should fail at once, but `ProgramCall.failed`
+        # would retry it. And the engine must see a handler's command in the handler's own thread,
+        # where it runs a read at once, and can refuse a write (see `ask`).
         is_unknown = self.node.worker_map[0].table.resolve(words[0]) is None
         if is_unknown or engine.in_handler():
             return engine.submit(words, 0, blocks)
@@ -286,7 +290,8 @@ class ProgramSender(Sender):
     def _with_real_name(self, words: list[Any], target: int) -> list[Any]:
         """Turn a spelling such as `RAFT TIMER` into the real name, which shows if it is a write.
 
-        The words stay as they are if the program has its own handler for the first one.
+        Only the main table has such spellings. The words also stay as they are if the program has
+        its own handler for the first one.
         """
         real = None if target else respelled(words)
         if real is None:
@@ -344,6 +349,8 @@ class ProgramSender(Sender):
 
     def send_later(self, call: PendingCall, seconds: float) -> None:
         """Schedule an attempt. Once the node is stopping, a call that has failed ends instead."""
+        # `tries` counts failures. It is 0 for a call that comes here for its first attempt, as when
+        # it leaves the queue.
         if self.node.shutdown_flag and call.operation.tries:
             call.finish(call.operation.given_up(f"ended because node {self.node.nid} stops"))
         else:

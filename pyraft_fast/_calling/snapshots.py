@@ -66,6 +66,8 @@ def open_snapshot(
         elif until is not None:
             raise ConfigError(f"{path} is one moment; `until` needs an archive or a node's folder")
         copy = read_copy(stack.enter_context(unpacked(path)), machine, others)
+
+    # The copy is in memory, so any temporary files are gone before the caller's block begins.
     with copy as found:
         yield found
 
@@ -112,7 +114,8 @@ def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
     main = Store()
     main.begin(meta.time_ms)  # items expire by the time of the backup, not by today's
 
-    # In the file, a DATABASE item names the store to which the following items belong.
+    # In the file, a DATABASE item names the store to which the following items belong. `store` is
+    # None while we skip items: those of the main store, which come first, and of unwanted ones.
     store = None
     with ProgressLine(sys.stderr) as progress:
         for count, (key, code, value, deadline_ms) in enumerate(read_items(path)):
@@ -169,7 +172,7 @@ def _migrate(machines: Machines, store: Store) -> None:
             # conversion must finish under the rules with which it began.
             if not is_converting(store):
                 store.agree(store.agreement._replace(level=level))
-            versions.apply(None, words)
+            versions.apply(None, words)  # a handler, which does not use its `node` argument
 
             # From position 3 on, an entry holds a step and its arguments. `filled FIELD FLAG` says
             # that the missing defaults in FIELD have been stored. FLAG is set if they may differ

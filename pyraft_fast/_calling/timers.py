@@ -48,7 +48,7 @@ class Timers:
         with self._changed:
             heapq.heappush(self._heap, timer)
             if not self._is_running:
-                start_thread(self._run, "pyraft-timers")
+                start_thread(self._run, "pyraft-timers")  # a real thread, even under gevent
                 self._is_running = True
             elif self._heap[0] is timer:
                 self._changed.notify()

@@ -43,7 +43,8 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
     """Parse a client's `members` argument. Raises ConfigError.
 
     `tls` is a CA certificate file or an SSL context. A user, password, database or TLS option in
-    one URL applies to all members. If URLs disagree, the last one wins.
+    one URL applies to all members. If URLs disagree, the last one wins. TLS is used if `tls` is
+    given or any URL says `rediss`. Otherwise the TLS options are ignored.
     """
     texts = NEXT_URL.split(members) if isinstance(members, str) else members
     listed = [member for text in texts for member in _split(text)]

@@ -25,7 +25,8 @@ class Batches(Client):
     """A client whose `batch` may run each command more than once.
 
     Use it only for idempotent commands, such as RESTORE with REPLACE. A command's first
-    argument, if it has one, must be its key.
+    argument, if it has one, must be its key. The commands of a batch must not depend on each
+    other, since one that is sent again runs after those that followed it.
     """
 
     def batch(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
@@ -84,12 +85,13 @@ class Batches(Client):
         if not group_map.is_sharded:
             return operation.route(), pending
 
-        operation.slot = guess_slot(commands[pending[0]], 1)
+        operation.slot = guess_slot(commands[pending[0]], 1)  # 1 is the key's position
         group = operation.route()
 
-        # The 1 is the key's position. `group_of` uses a name only to refuse some commands without
-        # keys, so we pass none. If the map must be fetched first, both the owner and `group.number`
-        # are None. The handshake then fetches it and raises TryAgain, so nothing is sent yet.
+        # The map says which group owns each slot. `group_of` uses a command's name only to refuse
+        # some commands without keys, so we pass none. If the map must be fetched first, both the
+        # owner and `group.number` are None. The handshake then fetches it and raises TryAgain, so
+        # nothing is sent yet.
         owners = {at: group_map.group_of("", guess_slot(commands[at], 1)) for at in pending}
         return group, [at for at in pending if owners[at] == group.number]
 
@@ -103,7 +105,7 @@ class Batches(Client):
             connection.send(b"".join(map(encode_checked, commands)))
             replies = connection.receive(len(commands))
         except BaseException:
-            self._drop(connection)
+            self._drop(connection)  # its next user would get the replies that we have not read
             raise
         self._idle[group, False].append(connection)  # back into the pool for ordinary commands
         return replies

@@ -44,7 +44,7 @@ class NodeIdentity(NamedTuple):
     group: str  # the id of the node's own Raft cluster; without groups, it equals `cluster`
     nid: str  # the node's id
     member_count: int
-    is_serving: bool = False  # it knows a leader
+    is_serving: bool = False  # it knows a leader; always False if read from INFO
     ancestors: tuple[str, ...] = ()  # the Raft clusters that `group` was made from
 
     @classmethod
@@ -87,9 +87,9 @@ class KnownCluster:
     """
 
     def __init__(self, *ids: str) -> None:
-        self.ids = set(ids)
+        self.ids = set(ids)  # values of `NodeIdentity.cluster`; sharding adds a second one
         self.groups = set(ids)  # its Raft clusters, by which descendants name it
-        self.ancestors: set[str] = set()
+        self.ancestors: set[str] = set()  # the Raft clusters that its data came from
 
     def recognizes(self, node: NodeIdentity) -> bool:
         """Return whether a node belongs to this cluster. If so, record its group and ancestors."""
@@ -183,7 +183,8 @@ def _is_successor(
         return False
 
     # Of a restored cluster's groups, only group 0 has ancestors, and `node` may be in another one.
-    # So we collect them from all answers. If we are among them, this is a descendant.
+    # So we collect the ancestors from all answers. If they include a group of `own`, the cluster of
+    # `node` is a descendant.
     ancestors = {ancestor for answer in answers for ancestor in answer.ancestors}
     if ancestors & own.groups:
         return True
@@ -244,7 +245,7 @@ def majority(census: Census, addresses: Collection[Address]) -> str:
 
 
 def leading_clusters(census: Census) -> list[str]:
-    """Return the cluster with the most answers, or all that are tied, in order of their answers.
+    """Return the cluster with the most answers, or all that are tied, in the order of `census`.
 
     Between equal numbers of answers, the cluster with more members wins.
     """

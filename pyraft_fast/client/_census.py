@@ -41,7 +41,8 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
     known = state.known_addresses()
 
     # A refused login is normally final. But a node that has lost its files has lost the users too.
-    # So the password only counts as wrong if no other member accepts it.
+    # So the password only counts as wrong if no other member accepts it. A census has only nodes
+    # that do. A new client never gets here: `recognize` lets its first refusal stand.
     if is_login_refused(replies):
         others = [address for address in known if address != member]
         census = take_census(state, others, {}, ANSWER_SECONDS)
@@ -49,6 +50,7 @@ def investigate(state: ClusterState, member: Address, replies: Sequence[Any]) ->
             raise TryAgain("it refuses the login, which other members accept")
         return binding.cluster  # the caller goes on to raise the login's error
 
+    # The handshake of release 0.8 has no identity, so `identify` asks again, and tries INFO.
     node = state.identity_in(replies) or identify(state, member)
     if node is None:  # an earlier release may be unable to say, so we have to trust it
         return binding.cluster

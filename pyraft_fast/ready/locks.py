@@ -31,13 +31,17 @@ class Holder:
 class Locks(Machine):
     """Named locks. Each owner must use a unique owner name."""
 
-    # The catalog of machines records this name for the tool that restores a backup. That tool
-    # raises `last_token`, so that the tokens issued after the backup are not issued again.
+    # `__raft_kind__` is stored with the data, so that `pyraft-fast restore` recognizes any
+    # subclass. The restore raises `last_token`, or tokens issued after the backup would be issued
+    # again.
     __raft_kind__ = "Locks"
 
     holders: Leases[str, Holder]  # by the lock's name; a free lock has no item
     last_token: int = 0  # one counter for all locks, so that a free lock needs no storage
-    withdrawn_owners: Leases[str, str]  # the lock that each owner has recently withdrawn from
+
+    # The lock from which each owner has last withdrawn. One per owner is enough for `Lock`, which
+    # makes up a new owner name for each block.
+    withdrawn_owners: Leases[str, str]
 
     @write(waits=True)
     def take(self, name: str, owner: str, lease: float = 10, wait: float | None = 0) -> int | None:
@@ -83,7 +87,7 @@ class Locks(Machine):
         Call it after giving up on a `take`, which may still be on its way and arrive later.
         """
         self.release(name, owner)
-        # Nodes of release 0.6 do not know this field, so it stays empty until the upgrade.
+        # Release 0.6 lacks `withdrawn_owners`, so it stays empty until the cluster is upgraded.
         if is_upgraded(self):
             # Assigning over an item that has a deadline would log a warning.
             self.withdrawn_owners.pop(owner, None)

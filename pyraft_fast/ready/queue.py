@@ -63,9 +63,9 @@ class Job:
 class Queue(Machine):
     """A first-in, first-out queue. A job is delivered again if its lease expires."""
 
-    # The catalog records this name for the tool that restores a backup. Job ids that were issued
-    # after the backup must not be issued again, so that tool raises both `last` and `begun`, and
-    # moves the jobs that were waiting between them to `again`.
+    # `__raft_kind__` is stored with the data, so that `pyraft-fast restore` recognizes any
+    # subclass. Job ids that were issued after the backup must not be issued again. So the restore
+    # moves the new jobs to `again`, and raises the counters `last` and `begun` below.
     __raft_kind__ = "Queue"
 
     jobs: dict[int, Job]  # jobs with attempts left
@@ -116,7 +116,8 @@ class Queue(Machine):
     @write(grows=False)
     def done(self, id: int, attempt: int) -> bool:
         """Completes a job; false if another worker has taken or completed it."""
-        # `done(id, 0)` cancels a job that nobody has taken yet.
+        # Unlike `renew`, this needs no lease: late work counts until the job is taken again or
+        # revived by `retry`. `done(id, 0)` cancels a job that nobody has taken yet.
         if not self._is_at(id, attempt):
             return False
         for part in (
@@ -179,7 +180,7 @@ class Queue(Machine):
             job.attempt = 0
         self.jobs[id] = self.failed.pop(id)
         self.again[id] = True
-        self.taken.pop(id, None)
+        self.taken.pop(id, None)  # still there if no `take` has seen its last lease expire
         return True
 
     @read
@@ -241,7 +242,9 @@ class Queue(Machine):
             return []
 
         # The index finds them without a scan. But it is sorted by wall-clock time, while alarms
-        # count durations. If the clock was set between two delays, the orders differ, and we scan.
+        # count durations, so the orders differ if the clock was set between two delays. Then we
+        # scan, and return up to JOBS_MAX jobs in order of id, whatever `count_max` is. The surplus
+        # waits in `again`, where later takes find it without a scan.
         ids = self.by_delay_end.keys(limit=count)
         if any(id in self.delay_alarms for id in ids):
             return sorted(set(self.delay_ends).difference(self.delay_alarms))[:JOBS_MAX]
@@ -257,14 +260,17 @@ class Queue(Machine):
         if job is None:
             return False
 
-        # A job that has all its attempts ahead of it has not been taken since `retry`.
+        # A job that has all its attempts ahead of it has not been taken since `retry`. Its stored
+        # `attempt` is still that of the last worker, whose late `done` must not remove it.
         if job.attempts - job.attempt == self.attempts_per_retry.get(id):
             return attempt == 0
         if job.attempt != attempt:
             return False
 
-        # `take` expects every id above `begun` to exist. If `begun` is 3 and job 6 is about to be
-        # removed, we move 4 and 5 to `again`, and go on after 6.
+        # Only a new job makes this method change the state, and only in `done`: the other callers
+        # first check for a lease, which a new job lacks. `take` expects every id above `begun` to
+        # exist. So if `begun` is 3 and job 6 is about to be removed, we move 4 and 5 to `again`,
+        # and go on after 6.
         if id > self.begun and self._work.store.level >= rules.UNTAKEN_JOBS:
             self.again.update(dict.fromkeys(range(self.begun + 1, id), True))
             self.begun = id

@@ -82,7 +82,9 @@ class Schedule(Machine):
     alarms: Table[int, bool]  # one per slot; its expiry wakes the waiting callers
     passed: int = 0  # the last slot whose jobs have been woken
 
-    claim_owners: dict[str, str]  # who has last claimed each job's current run
+    # The last claimant of each job's current run. A job counts as *claimed* while it is listed
+    # here, even after its lease has expired. This stays empty until the cluster `is_upgraded`.
+    claim_owners: dict[str, str]
     next_starts: dict[str, datetime]  # the new `first` of jobs that were changed while claimed
     withdrawn_runs: Table[str, bool]  # runs that were cancelled or replaced while claimed
 
@@ -106,7 +108,8 @@ class Schedule(Machine):
             raise CommandError(f"a job cannot run every {seconds} s")
 
         # The job is new, or has another period or body. Planning a claimed job anew would end its
-        # lease, and a second worker could run beside the first. So we leave that to `done`.
+        # lease, and a second worker could run beside the first. So we leave that to `done`. Unlike
+        # `at`, we thus never replace a claimed run, and need no `_withdraw`.
         known = self.runs.get(name)
         if known is None or (known.every, known.body) != (seconds, body):
             start = first or self.now + timedelta(seconds=seconds)
@@ -196,6 +199,9 @@ class Schedule(Machine):
         run = self.runs.get(name)
         if run is None or run.due != due:
             return False
+
+        # A run that was claimed before the upgrade has no recorded owner. Like an unclaimed one, it
+        # can be completed with the default owner, "".
         if is_upgraded(self) and self.claim_owners.get(name, "") != owner:
             return False
 
@@ -234,8 +240,9 @@ class Schedule(Machine):
         if not (self._remembers_withdrawn() and name in self.claim_owners):
             return
 
-        # A claimed job sleeps until its lease ends, so its slot tells that time.
-        # The remainder turns a part's key into its slot, and the division gives seconds.
+        # A claimed job sleeps until its lease ends, so its slot tells that time. If it is awake,
+        # the lease is over, and 0 will do. The remainder turns a part's key into its slot, and the
+        # division gives seconds.
         lease_end = self.asleep.get(name, 0) % PART_STEP / SLOTS
         key = _key_of(self.runs[name])
         self.withdrawn_runs.set(key, True, keep_expiry=False)
@@ -262,6 +269,9 @@ class Schedule(Machine):
         This may add microseconds to `run.due`, to tell it from a run that a worker still has.
         """
         # Avoid the time of the run that we replace, if that is due and so may be with a worker.
+        # This rule needs no recorded claim, and also holds at levels without `withdrawn_runs`. The
+        # old run may itself have been shifted, so we go past it if it is up to a millisecond later
+        # than ours. `done` and `_move_run` pass the stored run, so `is_other` is false.
         known = self.runs.get(run.name)
         is_other = known is not None and (known.every, known.body) != (run.every, run.body)
         if known and is_other and self._work.store.level >= rules.REPLACED_RUNS:
@@ -337,6 +347,9 @@ class Schedule(Machine):
         if self._work.store.level < rules.VACATED_SLOTS or name not in self.asleep:
             return
         part = self.asleep[name]
+
+        # A job that fell asleep at an earlier level has its slot recorded in place of its part. If
+        # we miss its name here, `_wake` will skip the stale entry.
         if part not in self.slots:
             return
         self.slots[part] = [other for other in self.slots[part] if other != name]
@@ -358,14 +371,16 @@ class Schedule(Machine):
         """Move the jobs of all slots whose time has come from `asleep` to `awake`."""
         now = math.floor(self.now.timestamp() * SLOTS)
         slots: Iterable[int] = range(self.passed + 1, now + 1)
-        if now - self.passed > len(self.slots):  # far behind: checking every slot is faster
+        if now - self.passed > len(self.slots):  # fewer keys are stored than slots have passed
             slots = sorted(slot for slot in self.slots if slot <= now)
 
         for slot in slots:
             part = slot
             while part in self.slots:
                 for name in self.slots.pop(part):
-                    if self.asleep.get(name) in (slot, part):  # otherwise it was moved or cancelled
+                    # `asleep` has the part, or the slot if it was set below VACATED_SLOTS. Any
+                    # other value means that the job was moved or cancelled.
+                    if self.asleep.get(name) in (slot, part):
                         del self.asleep[name]
                         self.awake[name] = True
                 part += PART_STEP
