@@ -3,8 +3,8 @@
 The block starts once the node can answer commands. However the block exits, the node has shut down
 cleanly afterwards. Unless the program handles SIGTERM and SIGHUP itself, they interrupt the block
 with an exception, as Ctrl-C does, and the program exits with status 0. If it does handle SIGTERM or
-Ctrl-C, we stop waiting for the node to start once its handler has run (`after_own_handlers`). Such
-a handler often only sets a flag, which the program cannot look at while we keep it waiting.
+Ctrl-C, we stop waiting for the node to start once its handler has run. The reason is that such a
+handler often only sets a flag, which the program cannot look at while we keep it waiting.
 
 `on_signals(f)` makes signals call `f`, except those for which the program has its own handler.
 `after_own_handlers(f)` covers the other case, and calls `f` after the program's handler. Both are
@@ -175,6 +175,7 @@ class NodeContextManager(Lifecycle):
             with contextlib.suppress(Exception):
                 self._with_block.starting.get(POLL_SECONDS)
 
+        # A client of a shared node runs no engine, so only `_stopped` shows that it has started.
         if self.engine.running or not self._stopped.is_set():
             self.shutdown()
         self.join()

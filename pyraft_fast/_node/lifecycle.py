@@ -294,7 +294,7 @@ class Lifecycle(DataView):
                 self._serve()
         except BaseException:
             if run.sharing is not None:
-                run.sharing.close(None)
+                run.sharing.close(None)  # None lets another worker take the node over
             self._stopped.set()  # or join() would wait forever
             raise
         finally:
@@ -413,7 +413,7 @@ class Lifecycle(DataView):
                     warn_at = now + again
                     self.log_warn(f"not ready yet, still waiting{self._awaited_members()}: {error}")
             self.shutdown_event.wait(READY_AGAIN_SECONDS)
-        self._exit.see()
+        self._exit.see()  # the exception tells the program of the failure
         why = self.exit_reason or "it was told to stop"
         raise StartError(f"node {self.nid} stopped before it was ready: {why}")
 
@@ -444,8 +444,9 @@ class Lifecycle(DataView):
         # shared node for all workers. A call from any other thread concerns only this process.
         self._this_run.ends_for_all = self.engine.in_loop()
 
-        # If a machine's write has called us, the engine reports it to the other nodes as if it had
-        # crashed this one. Otherwise a timer that runs it would stop each next leader too.
+        # If a machine's write has called `shutdown`, the engine reports that write as a crash, and
+        # the other nodes then try it in a fork first. Otherwise a machine's timer would run the
+        # same write on each new leader, and stop them all.
         self.engine.shutdown_asked()
         self._this_run.shutdown_thread = start_thread(
             self._shut_down, f"pyraft-shutdown-{self.nid}", None
@@ -463,6 +464,8 @@ class Lifecycle(DataView):
 
         try:
             if sharing is not None:
+                # A start that is under way still uses the lock and the sockets that `close`
+                # releases, so it must end first.
                 if not run.has_started.is_set():
                     self.engine.stop()  # Do not wait until it has loaded all its data.
                     run.has_started.wait()
@@ -536,6 +539,9 @@ class Lifecycle(DataView):
             if asked.is_set():  # the signal came too early for start() to see it
                 self.shutdown()
             self.join()
+
+        # Unlike `exit_status`, this does not mark a failure as seen. So the process exits with that
+        # status even if the program ignores our result.
         return self._exit.status
 
     def fail(self, text: str, status: int) -> None:

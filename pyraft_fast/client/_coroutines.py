@@ -5,7 +5,7 @@ blocking command such as BLPOP gets its own, because a node answers a connection
 everything behind that command would have to wait.
 
 `AsyncClient` is the public face, and `ClusterSender` does the work. A command in flight is a
-future, `ClientCall`, that callbacks drive. It only needs a task to connect or to block:
+future, `ClientCall`, that callbacks drive. A command gets a task only to connect or to block:
 
     ClusterSender.send --> connection --> Attempt --> call.finish
              ^                               '------> call.failed --> a pause --.
@@ -166,6 +166,7 @@ class Attempt:
         self._call.failed(error, is_lost=True)
 
     def exception(self) -> None:
+        # A connection calls this to mark a real future's error as retrieved.
         return None
 
 
@@ -189,7 +190,10 @@ class BlockingAttempt:
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
 
     def wait_for(self, call: PendingCall, timeout: float | None) -> float | None:
-        """Return `timeout` unused: the waiting thread cannot read the socket for the loop."""
+        """Return at once, with the whole `timeout` left for the thread to wait on the future.
+
+        Other transports let the waiting thread read the reply here. Our socket belongs to the loop.
+        """
         return timeout
 
 
@@ -218,7 +222,7 @@ class ClusterSender(Sender):
         return call
 
     def send(self, call: Any) -> None:
-        """Start one attempt, which will end in `call.finish` or `call.failed`."""
+        """Start one attempt, which will end in the call's `finish`, `failed` or `may_send`."""
         operation: ClusterOperation = call.operation
         if self._is_closed:
             call.finish(operation.closed())
@@ -271,7 +275,6 @@ class ClusterSender(Sender):
             return
 
         try:
-            # `enter` raises Uncertain if an earlier attempt may have run in another cluster.
             call.operation.enter(connection.cluster)
             frame = call.operation.frame(time.monotonic(), connection.is_packed)
             connection.send(frame, Attempt(call, connection.is_packed))
@@ -281,7 +284,7 @@ class ClusterSender(Sender):
             # timeout.
             if call.operation.is_slow:
                 connection.allow_silence(call.operation.left(time.monotonic()))
-        except Uncertain as error:  # the client has changed clusters, so a retry is not safe
+        except Uncertain as error:  # from `enter`: it may have run in another cluster already
             call.finish(error)
         except (OSError, RaftException, TypeError) as error:
             call.failed(error)
@@ -297,8 +300,8 @@ class ClusterSender(Sender):
     async def _attempt_blocking(self, call: ClientCall, key: PoolKey) -> None:
         """Make one attempt of a blocking command, with health checks while the node is silent.
 
-        Its connection gets a silence limit of 0, which means none. `within` raises TimeoutError
-        with the given text if time runs out, and `connection.ask` returns a future for each reply.
+        Errors that are not caught here, such as Uncertain from `enter`, are final: `_spawn` gives
+        them to the caller.
         """
         operation = call.operation
         silence = self._client.silence
@@ -399,8 +402,8 @@ class ClusterSender(Sender):
             replies = [answer.result() for answer in answers]
             received = time.monotonic()
 
-            # If the handshake does not show that this is our cluster, `investigate` asks other
-            # nodes. `finish_handshake` returns True if the node has agreed to packed calls.
+            # If the handshake does not show that this is our cluster, other nodes must be asked.
+            # That blocks, so it takes a thread.
             connection.cluster = group.recognize(member, replies)
             if connection.cluster is None:
                 connection.cluster = await asyncio.to_thread(investigate, group, member, replies)

@@ -15,7 +15,7 @@ from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast.errors import CommandError
 
-# These need an explicit `group=`, or one group's answer would be taken for the whole cluster's.
+# These commands need `Client(group=N)`, or one group's answer would pass for the whole cluster's.
 PER_GROUP: Final = frozenset(
     {"dbsize", "flushall", "flushdb", "keys", "randomkey", "scan", "script"}
 )
@@ -53,7 +53,7 @@ class GroupMap:
         self.members: dict[int, list[Address]] = {}  # by group, with the leader first
         self.stays_home = False  # set by `Client.stay`: even commands with keys go to `home`
         self._home = home
-        self._reachable = 0  # the group that sent the map
+        self._reachable = 0  # the group that last sent the map, and so is likely to be up
         self._owners = bytearray(SLOTS)  # the number of a group, by slot
 
     def learn(self, reply: list[dict[str, Any]]) -> int | None:

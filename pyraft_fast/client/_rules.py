@@ -4,8 +4,8 @@ A `ClusterState` holds all that a client knows: members, sessions and the cluste
 from the handshake of each new connection. All commands go to its `current` member until one fails
 there, and then to the next member in the list.
 
-A `ClusterOperation` is one command. Its base class decides whether and when a retry is safe, and it
-adds the choice of a member. For each attempt, a client calls:
+A `ClusterOperation` is one command. Its base class decides whether and when a retry is safe. The
+subclass adds the choice of a member. For each attempt, a client calls:
 
     `route`    to choose the group, to whose current member it then connects
     `enter`    to check that the connection leads to the same cluster as before
@@ -13,13 +13,18 @@ adds the choice of a member. For each attempt, a client calls:
     `read`     to turn the reply into an answer or an error
     `failed`   after an error, to get the pause before the next attempt, or the final error
 
-For each new connection, a client sends `handshake`, and passes the replies first to `recognize` and
-then to `finish_handshake`. It may use the connection only if neither raises.
+For each new connection, a client sends `handshake`, and passes the replies first to `recognize`. If
+that returns None, the node is unverified, and the client must call `_census.investigate`. Last
+comes `finish_handshake`. The client may use the connection only if none of the three raises.
 
 Three objects from other modules hold parts of the state:
 
 - `binding.cluster` is the `KnownCluster` to which the client belongs. Its `ids` are empty until
-  `binding.begin` chooses a cluster. If the client follows a restore, the object is replaced.
+  `binding.begin` chooses a cluster, and then hold that cluster's id. A cluster that is sharded
+  later gains a second id, and the first lives on as that of group 0. So `recognizes` accepts a node
+  whose cluster id or group id is among them. Other nodes are rejected, unless `investigate` finds
+  that their cluster has replaced ours, as when all given addresses that answer lead to a restored
+  copy. The client then gets a new `KnownCluster`. `_binding` has the full rules.
 - `map` knows the members of each group, and the owner of each slot. For a group in `stale_groups`,
   `group_of` returns None until a handshake has fetched the map again.
 - `clock` converts our time to the cluster's, because the cluster checks a write's deadline by its
@@ -83,6 +88,7 @@ GROUPS: Final = ["RAFT.GROUPS"]
 LOGIN_REPLY: Final = 0
 CLOCK_REPLY: Final = 2
 MEMBERS_REPLY: Final = 4  # to SLOTS, or to GROUPS in a sharded cluster
+
 CLOCK_MARGIN_SECONDS: Final = 5.0  # two estimates of a group's clock may differ by this much
 
 # As in Redis, these lack the flag `write`. But they have effects, so they too must run only once.
@@ -175,7 +181,9 @@ class ClusterState:
             SLOTS,
             ["SELECT", str(database)],
             DETAILS,
-            IDENTIFY,  # last, since a joining node may learn its cluster's id while the read waits
+            # This second HELLO asks for the node's identity. It comes last, since a joining node
+            # may learn its cluster's id while RAFT.CLOCK waits.
+            IDENTIFY,
         ]
         self.clock = ClusterClock()
 
@@ -191,8 +199,6 @@ class ClusterState:
         self._reset_sessions_and_groups()
 
     def _reset_sessions_and_groups(self) -> None:
-        # The cluster stores each write's answer for its retries. With `keeps_types`, that answer
-        # keeps its Python types. Without, it is a Redis reply, in which True becomes "OK".
         self.sessions = Sessions(keeps_types=False)
         self.typed_sessions = Sessions(keeps_types=True)  # for calls to machines
         self._groups: dict[int | None, ClusterState] = {}
@@ -240,11 +246,11 @@ class ClusterState:
         return b"".join(map(encode_command, commands)), len(commands)
 
     def recognize(self, member: Address, replies: Sequence[Any]) -> KnownCluster | None:
-        """Check by its handshake that a node belongs to the client's cluster, and return that.
+        """Return the client's cluster, or None if `_census.investigate` must judge this node.
 
-        Returns None if other nodes must be asked, which `_census.investigate` does. Errors among
-        the replies are left for `finish_handshake`. A new client, whose cluster has no `ids` yet,
-        may choose its cluster here.
+        The cluster is returned in three cases: the handshake shows that the node belongs to it, we
+        have no way to identify the node, or the handshake has an error that `finish_handshake` will
+        raise. A new client, whose cluster has no `ids` yet, may choose its cluster here.
         """
         cluster = self.binding.cluster
 
@@ -279,8 +285,9 @@ class ClusterState:
         enough unless the node is the only member. Such a node may have lost its files and founded
         an empty cluster, while the other half leads to the real one.
         """
-        # The ids of a node's cluster and group differ only with sharding. `_members_in` cannot read
-        # the reply then, so only this node is known to be a member.
+        # `node.group` is the id of the node's own Raft cluster, not a group's number. It differs
+        # from `node.cluster` only with sharding. `_members_in` can read neither a sharded cluster's
+        # CLUSTER SLOTS nor RAFT.GROUPS, so then we count only this node as a member.
         has_groups = node.cluster != node.group or GROUPS in self._handshake
         members = {member} if has_groups else {member, *_members_in(replies[MEMBERS_REPLY])}
         inside_count = len(set(self.given) & members)
@@ -316,9 +323,10 @@ class ClusterState:
 
         Usually there are none. When a refresh is due, the caller who gets it must carry it out.
 
-        Only a handshake lists the members. Without refreshes, a client whose own node is the last
-        one to be replaced would know none of the new addresses. And a client that uses a learned
-        address would never notice that its given ones lead to a restored cluster.
+        Only a handshake lists the members. Suppose an operator replaces A, B and C in turn with D,
+        E and F. Without refreshes, a client that stays connected to C would know no live address
+        once C is gone. A client that uses a learned address also checks one of its given ones, or
+        it would never notice that those lead to a restored cluster.
         """
         if now < self._refresh_at and not self._has_left_given:
             return ()
@@ -427,8 +435,10 @@ class ClusterState:
         flags = described[2]
         is_write = "write" in flags or name.lower() in UNFLAGGED_WRITES
         if self.map.is_sharded and name.lower() == "function":
-            # FUNCTION needs no session here. The groups pass Lua functions on to each other, and a
-            # repeated change does no harm.
+            # With sharding, FUNCTION is no ordinary write to one group's log, but a change that the
+            # groups pass on to each other. So it gets no session, and is an exception to the rule
+            # that a write runs only once. Such a cluster accepts a repeated LOAD or DELETE without
+            # an error, but a retry can undo a change that another client made in between.
             is_write = False
         kind = CommandKind(is_write, "readonly" in flags, "blocking" in flags, key_at=described[3])
         self.kinds[name] = kind
@@ -555,18 +565,19 @@ class ClusterOperation(Operation):
         if is_packed:
             method = self.kind.method
 
-            # `packs_answers` holds for most return types that contain dataclasses or similar
-            # classes. `has_parts` says that the msgpack is a list or a dict. The proxy can build
-            # the objects straight from those bytes, which is faster than building dicts first.
+            # If the return type contains records such as dataclasses (`packs_answers`), and the
+            # msgpack is a list or a dict (`has_parts`), leave it packed. `client[Orders]` decodes
+            # it straight into that type, which is faster than building dicts first.
             if method is not None and method.answer.traits.packs_answers and has_parts(reply):
-                return PackedAnswer(reply)  # it will be decoded straight into the declared type
+                return PackedAnswer(reply)
             try:
                 return unpack_plain(reply)
             except (TypeError, ValueError, RecursionError) as error:
                 return CommandError(f"{self.name} ran, but its answer cannot be read: {error}")
 
-        # The call was sent as text. For a session that keeps types, the node may have put a write's
-        # answer into a dict with one special key, which we remove.
+        # This call was sent as text, but in one of the `typed_sessions`. The node marks the answers
+        # of such a session by wrapping them in a dict of one item (`wrap_answer`). A write that
+        # needed no log entry has no wrapper, so `unwrap_answer` accepts both forms.
         if self.kind.method is not None and self.kind.is_write:
             return unwrap_answer(reply)
         return reply
@@ -589,8 +600,9 @@ class ClusterOperation(Operation):
     def redirected(self, moved: Moved) -> Moved:
         """Route the next attempt as a node's MOVED says, and return that error.
 
-        We remember the very object, because a program may raise errors with the same code. Those
-        are final, and only this one may be retried.
+        `_is_transient` tests for this very object, and not for its class. A program's own error,
+        such as "MOVED to Paris", has the same code but must be final. `_error_in` passes us only
+        the full form, "MOVED slot host:port". For a script that imitates that too, see `route`.
         """
         self.slot = self._cluster.map.moved(str(moved))
         self._redirection = moved
@@ -622,7 +634,11 @@ class ClusterOperation(Operation):
         return error is self._redirection or Operation._is_transient(self, error)
 
     def _pause(self, member_count: int = 1) -> float:
-        """Fail over, unless the member has only redirected us. Returns the backoff in seconds."""
+        """Fail over, unless the member has only redirected us. Returns the backoff in seconds.
+
+        `member_count` is there only to match the base class. We pass the size of the group instead,
+        so that each member is tried once before the first pause.
+        """
         if self._last_error is not self._redirection:
             self._group.leave(self.member)
         return Operation._pause(self, len(self._group.members))

@@ -92,6 +92,7 @@ class ServerConnection:
             try:
                 replies += self._parser.take()
             except ProtocolError as error:
+                # The rest of the stream is unusable, so callers must treat the connection as lost.
                 raise ConnectionResetError(f"invalid reply: {error}") from None
         return replies
 

@@ -196,7 +196,7 @@ class Client(BaseClient):
                 time.sleep(operation.pause_after(value, time.monotonic(), is_lost))
             raise operation.closed()
         finally:
-            operation.end()
+            operation.end()  # frees a write's session for the next write
 
     def _attempt(self, operation: ClusterOperation) -> tuple[Any, bool]:
         """Make one attempt. Returns its answer or error, and whether its connection was lost."""
@@ -326,7 +326,7 @@ class Client(BaseClient):
         connection.close()
 
     def _reset_after_fork(self) -> None:
-        """After a fork, drop the connections that belong to the parent."""
+        """After a fork, close our copies of the parent's sockets. They stay open in the parent."""
         for connection in self._connections:
             connection.close()
         self._connections, self._idle = set(), defaultdict(list)

@@ -147,6 +147,7 @@ def _becomes_text(parameter: Parameter, word: Any) -> bool:
     # and StrType. Without `str` or `Any`, the node cannot keep a word as a string.
     if isinstance(word, str) or not parameter.form.traits.kinds & {StrType, AnyType}:
         return False
+    # Only the type of the result matters, and Latin-1 can decode any bytes.
     text = word.decode("latin-1") if isinstance(word, bytes) else to_json(_with_text_keys(word))
     try:
         return isinstance(parameter.read(text), str)
@@ -182,8 +183,8 @@ def _encode_bool(word: bool, parameter: Parameter | None) -> int | str:
         bool          1         the node converts it back, since the type allows nothing else
         int | bool    "true"    1 would stay a number; `hides_bools` marks such mixed types
 
-    If the type allows strings or `Any`, and "true" would stay a string, `_as_text` has refused the
-    call already. Any other type that involves them gets 1 or 0.
+    A type that contains `str` or `Any` always gets 1 or 0. If the node would read the boolean as a
+    string, we do not get here, because `_as_text` has refused the call.
     """
     traits = None if parameter is None else parameter.form.traits
     is_mixed = traits and traits.hides_bools and not traits.kinds & {StrType, AnyType}

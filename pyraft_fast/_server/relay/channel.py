@@ -1,7 +1,7 @@
 """The messages on the control socket, and the base class for both of its ends.
 
 After the greeting (see `rendezvous`), each message is a length and a packed list, which begins with
-the message's name.
+the message's name. An ID is a number that the client chooses, and gets back in the answer.
 
 From a client:
 
@@ -56,7 +56,7 @@ class Channel(asyncio.Protocol):
 
     def __init__(self) -> None:
         self.transport: Any = None  # None while there is no connection
-        self.fd = -1
+        self.fd = -1  # the socket's descriptor, which a forked child must release
         self.loop = asyncio.get_running_loop()
         self._input = bytearray()
         self._output: list[bytes] = []  # written at the end of this loop iteration

@@ -31,7 +31,8 @@ SYSTEM_FOLDERS: Final = ("/proc/", "/sys/", "/dev/")
 LOADED_FILES_MAX: Final = 50_000  # further ones are not watched
 LATER_FILES_MAX: Final = 5_000  # the same for files that are read after the import
 WRITING: Final = os.O_WRONLY | os.O_RDWR
-# These raise no audit event, and nothing else shows that an import has looked for an optional file.
+# An import may look for an optional file with these functions. They raise no audit event, so
+# `noting_searches` wraps them.
 EXISTENCE_TESTS: Final = (
     (os.path, "exists"),
     (os.path, "isfile"),
@@ -113,6 +114,7 @@ class LoadedFiles:
     release may add them. Files that the process also writes, such as logs and caches, do not count.
 
     Create it in the thread that will import the program, and clear `importing_thread` afterwards.
+    The hook runs in any thread, so the methods iterate over copies of the records.
     """
 
     def __init__(self) -> None:
@@ -120,7 +122,8 @@ class LoadedFiles:
         self._began_at = time.monotonic()
         self._versions: dict[str, str] = {}  # by path; "" for a missing file
 
-        # The same for files that are read outside the import, with None for those written since.
+        # The same for files that are read outside the import. None marks one that we have
+        # written after reading it. A write before the first read is not remembered.
         self._later_versions: dict[str, str | None] = {}
         # By folder that the import has listed: the names in it.
         self._listings: dict[str, set[str]] = {}
@@ -221,6 +224,7 @@ class LoadedFiles:
 
         Suppose `current` points to `releases/41`, and the program resolves that before it opens
         `releases/41/settings.toml`. A deployment moves the link, but changes no file that we know.
+        Files in the standard library and in site-packages (LIBRARY_FOLDERS) are left out.
         """
         files = {
             Path(path) for path in self._versions.copy() if not path.startswith(LIBRARY_FOLDERS)

@@ -127,7 +127,7 @@ class Launch:
 
         # This thread sets `returncode` when the process ends, and leaves no zombie behind.
         threading.Thread(target=self._process.wait, name="pyraft-reaper", daemon=True).start()
-        self._socket.settimeout(None)
+        self._socket.settimeout(None)  # the program may have set a default timeout for sockets
         send_line(self._socket, request)
         self._socket.settimeout(POLL_SECONDS)
 
@@ -141,7 +141,8 @@ class Launch:
             if is_cancelled():
                 return False
 
-            # The socket may stay open after the process has died, if its children have copies.
+            # The socket may stay open after the process has died, if its children have copies. We
+            # look before `recv`, so that we still read a report that was sent just before the end.
             has_ended = self._process.returncode is not None
             try:
                 data = self._socket.recv(READ_BYTES)
@@ -195,7 +196,8 @@ def _working_directory() -> str | None:
 
 
 def _execute(python: Interpreter, fds: list[int]) -> subprocess.Popen[bytes]:
-    # A server that has changed its user may be in a directory that it cannot enter again.
+    # If we are in the right directory, let the child inherit it. A server that has changed its user
+    # may lack the permission to enter it again.
     directory = None if python.directory == _working_directory() else python.directory
     with contextlib.ExitStack() as lent:
         # Descriptors 0 to 2 would be taken for the child's standard streams, so pass copies of

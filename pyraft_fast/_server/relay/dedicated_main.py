@@ -13,8 +13,18 @@ A process that a worker has launched inherits the lock, and a `Greeter` answers 
 during its import. A successor has no lock yet, and waits for it in step 3. Either one passes the
 node's real `start` an `Assignment`, which makes it the owner without a race for the lock.
 
-If we report NOT_IMPORTABLE, a worker runs the node itself. `node.shutdown_flag` is set once the
-node has been told to stop, and `node.join(seconds)` returns whether it has stopped.
+If we report NOT_IMPORTABLE, a worker runs the node itself.
+
+To detect a new release later, `LoadedFiles` records the files that the program depends on. It is
+stricter about the import than about later reads: a file that the import has read counts as changed
+even if it is deleted, and so does a listed folder that gains a file. So we mark the import for it:
+
+    noting_searches    during the import, also records optional files that `os.path.exists` and the
+                       like find missing, since the next release may add them
+    outside_import     exempts a node's start within the import, since data files are no release
+    importing_thread   is cleared when the import is over
+    note_links         then finds the symbolic links that lead to the recorded files, such as
+                       `current` to `releases/41`, since a deployment may change only such a link
 """
 
 from __future__ import annotations
@@ -88,7 +98,8 @@ def main() -> NoReturn:
 def _set_signals() -> None:
     """Ignore the signals that are meant for the server, and let SIGTERM end this process."""
     for number in LEFT_TO_SERVER:
-        signal.signal(number, lambda *_: None)  # Unlike SIG_IGN, this does not survive an exec.
+        # SIG_IGN would survive an exec, and the program's subprocesses would ignore the signal too.
+        signal.signal(number, lambda *_: None)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
@@ -109,7 +120,7 @@ class DedicatedProcess:
             record_holder(self._lock_fd)  # writes our pid into the lock file
             listener = socket.socket(fileno=listener_fd)
             self._greeter = Greeter(listener, request.server_pid, request.is_takeover)
-        self._files = LoadedFiles()  # records the files that we read, to detect a new release
+        self._files = LoadedFiles()
         self._node: SharingHost | None = None  # once the program has called its `start`
         self._has_begun = False  # the node's real start has begun
         self._starts: dict[SharingHost, Callable[..., None]] = {}  # those that are postponed
@@ -127,6 +138,7 @@ class DedicatedProcess:
             return False
 
         _set_signals()  # the program may have installed handlers that are meant for a worker
+        # `on_signals` replaces only default handlers, so only SIGTERM stops the node.
         with on_signals(node.shutdown):
             try:
                 self._start(node)
@@ -189,7 +201,9 @@ class DedicatedProcess:
             raise NotImportable(f"{name} does not give node {request.nid} in {request.folder}")
         if node.shutdown_flag:
             raise NotImportable("the import stops it")
-        # Make sure that the import has set the node up like the worker's.
+        # Check that the node has the worker's settings, handlers and initial data. If the import
+        # has used the node, it is too late for that: the node serves already, and its start has
+        # cleared the initial data that we would compare.
         if not self._has_begun:
             program.check_node(node, node.engine.settings)
         return node
@@ -197,8 +211,9 @@ class DedicatedProcess:
     def _request_start(self, named: object) -> None:
         """Call `start` for a program that leaves that to its web application's startup.
 
-        If several nodes match the request, prefer `named`, the one to which the worker's
-        description of the program points. Otherwise take the one made last.
+        If several nodes match the request, prefer `named`. That is the object from
+        `--dedicated-from`, or else from the global variable in which the worker has found its node.
+        If it is not among them, take the one made last.
         """
         nodes = [node for node in importing.imported_nodes if self._is_wanted(node)]
         if self._node is None and nodes:
@@ -235,7 +250,9 @@ class DedicatedProcess:
             if start is None:
                 return
             node.engine.remote = None
-            if node is not self._node or self._has_begun:  # the program has a second node
+            # Only the first start of the requested node gets the lock. Another node of the program,
+            # or ours if the import stops and restarts it, starts in the ordinary way.
+            if node is not self._node or self._has_begun:
                 start()
                 return
 
@@ -268,6 +285,8 @@ class DedicatedProcess:
         for node in self._starts:
             node.engine.remote = None
         self._starts.clear()
+
+        # The start passes the lock to a `SharedNode`, whose own `forked` releases it from then on.
         if not self._has_begun:
             forks.release(self._fds)
 

@@ -52,7 +52,10 @@ def reloader_pid() -> int:
 
 
 def must_start_quickly() -> bool:
-    """Whether this may be a worker of uvicorn, which gives up a reload if one takes 5 s."""
+    """Whether this may be a worker of uvicorn, which gives up a reload if one takes 5 s.
+
+    We know such a worker by its having been started through multiprocessing.
+    """
     from multiprocessing import parent_process  # slow to import
 
     return parent_process() is not None
@@ -82,8 +85,8 @@ def server_pid() -> int:
         while True:
             process = describe_process(pid)
             parent = describe_process(process.parent)
-            # Either sign can be missing: some sandboxes do not report the kernel's fork flag, and
-            # some servers change their workers' command lines.
+            # A fork shows in the kernel's flag, or in having its parent's command line. We need
+            # both tests: some sandboxes do not report the flag, and some servers rename workers.
             is_fork = process.is_fork or process.command == parent.command
             if not is_fork or process.session != parent.session:  # a daemon has left its parent
                 break

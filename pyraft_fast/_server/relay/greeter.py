@@ -45,7 +45,11 @@ class Greeter:
 
 
 class WaitingClient(Channel):
-    """The connection to one worker."""
+    """The connection to one worker.
+
+    It needs only a few of the messages in `channel`. A worker sends no `sync` until a `catch_up`
+    has succeeded, and no `waiting` or `superseded` since our status lacks `is_superseded`.
+    """
 
     def __init__(self, greeting: bytes) -> None:
         super().__init__()

@@ -125,12 +125,13 @@ class Journal:
             if lineage.entry.converting:
                 raise TryAgain(f"{name} is being migrated")
 
-        # Flush first, so that no change that is in the copy is also sent after it.
         feed = self._machines.feed
         feed.listener = self
         # `missing` is the position of the newest change that `records` may lack. A position is a
         # log index (`entry`), and a change's `place` within that entry.
         missing, records = feed.history()
+
+        # Flush before copying, so that no change that is in the copy is also sent after it.
         self.flush()
 
         stores = [store.databases.enter(MACHINES)]
@@ -138,7 +139,8 @@ class Journal:
             stores += catalog.stores_of(store.databases, name)
 
         # Stored values are immutable, so shallow copies fix the state. The slow part, encoding it,
-        # happens when the relay loop iterates over `frames`.
+        # happens when the relay loop iterates over `frames`. We call the methods of `dict`, because
+        # those of `store.data` would unpack every value here, in the serving thread.
         tables = [
             (
                 store.number,
@@ -195,7 +197,7 @@ class Subscriber:
 
     def restart(self, copy: Iterator[bytes]) -> None:
         """Send a new copy, and the updates that follow it."""
-        self.add(None)
+        self.add(None)  # drops the queued updates, which the copy includes
         self._copy, self._is_current = copy, True
 
     def add(self, updates: bytes | None) -> None:
@@ -234,7 +236,7 @@ class Subscriber:
                     await self._journal.engine.read_here("copy", lambda: self._journal.copy(self))
                     continue  # `restart` has been called
                 except Exception as refusal:
-                    error = refusal
+                    error = refusal  # the waiting `sync` requests fail with it
 
             # Take all three at once. Anything that arrives while we send belongs to the next round.
             copy, self._copy = self._copy, iter(())

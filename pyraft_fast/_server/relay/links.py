@@ -5,7 +5,10 @@ process takes the node over, a `LocalLink` replaces it, and runs them on the nod
 `node.until(...)` that is waiting in `remote` can carry on across a takeover.
 
 A read is a function. It returns a `Wait` if its condition does not hold yet, and then runs again
-when the data change. Methods return errors instead of raising them, and run in the relay loop.
+when the data change. Its `name` stands in for a command's name, as in error messages. The mirror
+ignores a `Wait`'s time limit, so the caller must enforce that, and learns it through `on_wait`.
+
+Methods return errors instead of raising them, and run in the relay loop.
 """
 
 from __future__ import annotations
@@ -61,8 +64,9 @@ class OwnerLink(Channel):
         on_admission: Callable[[bool], None],
     ) -> None:
         super().__init__()
-        # The owner's `leaving` message sets these: its node is about to stop, and we should leave
-        # the lock to a process with newer code.
+        # `is_leaving` says that the owner has announced its node's stop, or that the connection has
+        # ended. `is_outdated` is set only if the announcement also tells us to leave the lock to a
+        # process with newer code.
         self.is_leaving = self.is_outdated = False
         self.closed = Future(("owner",))
         self.on_status = on_status
@@ -88,6 +92,7 @@ class OwnerLink(Channel):
 
     def on_answer(self, number: int, line: str | None) -> None:
         """Complete a request. `line` is None, or an error's text from which we rebuild it."""
+        # OURS maps the library's error codes to their classes.
         self._requests.pop(number).set(line and failure_of(ReplyError(line), OURS))
 
     def on_leaving(self, is_outdated: bool) -> None:

@@ -77,6 +77,8 @@ class Mirror:
         for lineage in self._machines.versions.lineages.values():
             lineage.examine()  # checks whether our class fits the loaded data
             release = lineage.releases.get(lineage.active)
+            # Our program may lack the version that the owner uses. That machine then gets no parts,
+            # and its history and updates are skipped.
             if release is not None:
                 own = release.machine._fields, *release.tables.values()
                 parts.update({part.store_name: part for part in own})

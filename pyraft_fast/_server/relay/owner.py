@@ -88,7 +88,7 @@ class Owner:
         self._timer: asyncio.TimerHandle | None = None
         # Prepares the node for being killed, after the last worker has left.
         self._farewell: asyncio.Task[None] | None = None
-        self._exiting_pids: set[int] = set()  # of the workers that have said goodbye
+        self._exiting_pids: set[int] = set()  # workers that have said goodbye, until they exit
         self.note_reload()
 
     def admit(self, client: ClientChannel, code: CodeStamp, request: Request | None) -> bool:
@@ -97,7 +97,9 @@ class Owner:
             worker = self._succession.meet(code, request)
 
             # A child that this process has forked is a client too, but no worker. We know it by its
-            # lack of a `Request`, the description from which a successor would be started.
+            # lack of a `Request`, the description from which a successor would be started. A client
+            # with a newer release counts even without one: that release may have turned `dedicated`
+            # off, and we must then stop so that a worker can take over.
             if request is not None or worker.change:
                 client.worker = worker
                 self._end_farewell()
@@ -279,6 +281,7 @@ class ClientChannel(Channel):
         else:
             decoded = Request.decode(request) if request else None
             self._is_refused = not owner.admit(self, CodeStamp(files, taken_at), decoded)
+        # Only workers with `dedicated` send a request, and only they wait for an admission.
         if request:
             self.send(frame("admission", not self._is_refused and not owner.is_leaving))
         owner.report()
@@ -301,6 +304,8 @@ class ClientChannel(Channel):
         def answer(done: Future) -> None:
             soon(self.loop, self.send, answer_frame(number, done.value))
 
+        # Once we are leaving, the refusal is not needed: the client has been sent `leaving`, and
+        # will not use this node even if the answer is a success.
         if self._is_refused and not self._owner.is_leaving:
             self.send(answer_frame(number, TryAgain(REPLACING)))
         else:
