@@ -186,10 +186,14 @@ class Engine:
     def elsewhere(self) -> RemoteEngine | None:
         """Return the node in another process that gets our calls, or None if they run here."""
         remote = self.remote
+        # `remote` is also set while our own node starts after a takeover, or stops for a handover.
+        # Calls from that node's handlers must stay here even then.
         return None if remote is None or self.in_loop() else remote()
 
     def _reported(self) -> dict[str, Any] | None:
         """The node's INFO fields, if it is in another process."""
+        # A node that runs here reports its own state, even while `remote` holds calls back. In a
+        # forked child, `running` is merely inherited, so test `_loop` too.
         remote = None if self._loop is not None and self.running else self.elsewhere()
         return None if remote is None else remote.status
 
@@ -449,6 +453,8 @@ class Engine:
         self._ended.clear()
         self._callbacks.start()
 
+        # We close our listeners after a stop or a failed start. The relay keeps the original of
+        # this one, since it may try the start again.
         if self.worker_port is not None:
             self._listeners.append(self.worker_port.listener.dup())
             self._service.worker_port = self.worker_port._replace(listener=self._listeners[-1])
@@ -514,7 +520,8 @@ class Engine:
     def stop(self, timeout: float = STOP_SECONDS) -> None:
         """Shut down cleanly, within about `timeout` seconds plus the time for a last snapshot.
 
-        In the serving thread it only starts the shutdown.
+        In the serving thread or in a direct read, it only starts the shutdown, since the loop
+        cannot end before the caller returns.
         """
         loop, service = self._loop, self._service
         if not self._is_started or loop is None or service is None:
@@ -529,6 +536,7 @@ class Engine:
             pass
 
         with self._lock:
+            # Another thread may have finished this stop, and even started the node again.
             if not self._is_started or self._service is not service:
                 return
             if not self._ended.is_set():
@@ -554,8 +562,10 @@ class Engine:
         """In a forked child: release the copies of the node's descriptors."""
         self._loop = None
         self._host.store.tracker.reserve(None)
+        # Only the forking thread lives on. Unless that is the serving thread, forget the latter's
+        # id, which a new thread may get.
         if not self.in_loop():
-            self._ident = 0  # a new thread may get the same id
+            self._ident = 0
         self._release_resources()
         if self._service is not None:
             self._service.front.release_sockets()
@@ -641,6 +651,7 @@ class Engine:
             if direct is not None and not direct.allows_inside(level):
                 future.set(TryAgain("this call interrupts a read, and cannot wait for newer data"))
                 return future
+            # A callback on the loop is not inside a command, so it goes on like any other caller.
             if service.handling or not self.in_loop():
                 self._submit_inside(service, call)
                 return future
@@ -650,8 +661,8 @@ class Engine:
         is_delegated = (
             service is not None and self._loop is not None and service.shard.proposer.is_delegated
         )
-        # Only a write for target 0 may take the shortcut, and only if the queue is empty. Otherwise
-        # it would overtake calls that the serving thread has yet to see.
+        # `send_direct` knows only the commands of target 0. And the queue must be empty, or this
+        # write would overtake calls that the serving thread has yet to see.
         if service and is_delegated and not (target or self._calls) and service.send_direct(call):
             return future
 
@@ -861,7 +872,7 @@ class Engine:
         return self._in_loop_soon(future, lambda service: service.link.choose_leader(future, nid))
 
     def step_down(self) -> Future:
-        """Hand leadership to the best successor. It may return if our priority is higher."""
+        """Hand leadership to the best successor. We may get it back if our priority is higher."""
         return self._ask("transfer", "")
 
     def hold_handlers(self, holds: bool) -> None:

@@ -49,7 +49,7 @@ _unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest
 
 
 def _update_exit_status() -> None:
-    """Set the status for the process's eventual exit: that of the oldest unread failure, or 0."""
+    """Give the eventual exit the oldest unread failure's status. 0 keeps the program's own."""
     exit_with(next((failure.status for failure in list(_unseen)), 0))
 
 

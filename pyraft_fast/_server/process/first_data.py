@@ -58,6 +58,8 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
         # over `node.data`. If the keys are sharded over several Raft groups, only group 0 gets the
         # initial data.
         if settings.load and legacy.is_legacy(loaded):
+            # `-l` has converted only pyraft's snapshot. We replace that result with one that
+            # includes the logged writes, which need the program's handlers.
             _replay(cast(ReplayingNode, node), loaded)
         elif settings.load or not node.data or settings.group_number:
             return
@@ -79,6 +81,7 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
 def _replay(node: ReplayingNode, path: str) -> None:
     """Load a snapshot of pyraft, and run the writes that follow it through today's handlers."""
     node.store.clear()
+    # `clear` has reset the level. The handlers are to run with this release's behaviour.
     node.store.agree(Agreement(level=LEVEL))
     found = legacy.read(path)
     for item in legacy_items(path, found):

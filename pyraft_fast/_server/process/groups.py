@@ -106,6 +106,8 @@ class GroupReplica(Replica):
         if self._availability.is_current:
             self.host.log_warn("this cluster has no groups any more, and serves plain clients")
         if self.settings.group_number is not None:
+            # The router has just taken itself off the gate. With it back, and no state, the node is
+            # again one that waits for its group (`router.is_joining`).
             self._gate.router = self.router
             return
         agent.stop()
@@ -129,6 +131,7 @@ class GroupReplica(Replica):
                 self._end(self.agent)
             return
 
+        # Stay silent while catching up, or each replay of the log would announce the change again.
         if not self._is_grouped and state.number == FIRST and self._availability.is_current:
             self._announce()
         self._is_grouped = True
@@ -142,7 +145,7 @@ class GroupReplica(Replica):
                 # Their commands were accepted without a check of their slots.
                 if client.waiting or client.caller.is_queueing:
                     client.drop_replies(RaftException("the cluster is being divided into groups"))
-        if self.agent is None:
+        if self.agent is None:  # `_begin` has failed, and the node is stopping
             return
 
         self.agent.wake()
@@ -160,13 +163,14 @@ class GroupReplica(Replica):
         if self._owned - state.owned:
             self.loop.call_soon(self._send_away)
         self._owned, self._served = state.owned, served
-        front.resume()
+        front.resume()  # commands may have waited for a frozen slot
 
     def _check_early_clients(self) -> None:
         """Clients that came before the group had the cluster's users must authenticate."""
         for client in connections_of(self._service.front).values():
-            # A `provisional` login was made before this node had caught up.
-            if client.caller.provisional is None:  # `Permissions.review` deals with the others
+            # Skip `provisional` logins, which were made before this node had caught up.
+            # `Permissions.review` checks those once it has.
+            if client.caller.provisional is None:
                 client.caller.is_authenticated = False
         self.host.store.databases.users.refresh()  # lets them in again if the cluster is open
 

@@ -122,6 +122,7 @@ class NonBlockingHandler(logging.Handler):
         return True
 
     def _try_again(self) -> bool:
+        """`_write_backlog` under the lock. Once it succeeds, a new backlog needs a new thread."""
         self.acquire()
         try:
             self._notice_fork()
@@ -154,6 +155,8 @@ def _write_now(fd: int, data: bytes) -> int:
             raise
         except (AttributeError, NotImplementedError, OSError):  # a terminal, or an older kernel
             pass
+    # A pipe that polls as writable has room for PIPE_BUF bytes, and `data` is no longer. The write
+    # can still block if another process takes that room first.
     poller = select.poll()
     poller.register(fd, select.POLLOUT)
     if not poller.poll(0):

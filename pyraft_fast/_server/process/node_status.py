@@ -21,7 +21,8 @@ from pyraft_fast._server.link.members import MemberInfo
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._version import VERSION
 
-# The fields that we copy from the leader's record of each peer.
+# Fields that we copy from each peer in the status of consensus. Only a leader has those about
+# replication, whereas every node has `up` and `contact_ms`.
 PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes", "up")
 
 
@@ -168,6 +169,8 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     found.update(
         # Redis' run id has 40 hex digits, and changes with a restart.
         run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        # Consensus reports the id at its start, in the log and in its status. Each source is 0
+        # until we have had the id from it.
         cluster=service.link.cluster or shard.applier.members.cluster or status.get("cluster", 0),
         incarnation=shard.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
@@ -176,11 +179,13 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         commands_isolated=shard.supervisor.suspects.guilty_commands(),
         leader_busy_with=shard.supervisor.suspects.slow_call_on(role.leader_nid),
         callbacks_failed=shard.events.callbacks.failures,
+        # The replay after a start or a snapshot counts as loading, but a later lag does not.
         loading=service.front.gate.loading
         or (service.readiness.is_replaying and not service.availability.is_current),
         **_snapshots(service),
         log_commands=shard.applier.commands,
         role=_displayed_role(role.role, settings.nid, members),
+        # We may have applied entries that were committed after the last status.
         commit_index=max(shard.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         serving=role.serving,

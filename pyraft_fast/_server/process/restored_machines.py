@@ -151,7 +151,7 @@ class Adjuster:
         """Collect the stores of the machines with a counter, and yield them last, advanced."""
         # By machine, table and key. The table "" has the machine's other fields.
         states: defaultdict[str, State] = defaultdict(lambda: defaultdict(dict))
-        held: dict[str, Item] | None = None
+        held: dict[str, Item] | None = None  # collects the current store; None passes it on
         for item in items:
             if item[1] == DATABASE:
                 machine, _, part = str(item[0]).partition(".")
@@ -161,6 +161,8 @@ class Adjuster:
             if held is None:
                 yield item
 
+        # This includes machines with nothing stored, which may have issued their first numbers
+        # after the backup.
         for machine, kind in sorted(self.counters.items()):
             state = advanced(states[machine], COUNTERS[kind], self._floor)
             numbers = f"The {COUNTERS[kind].numbers} of {machine}"

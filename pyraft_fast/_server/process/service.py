@@ -182,7 +182,7 @@ class NodeService:
         self.status: dict[str, Any] = {}  # the last one from consensus
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
-        self.is_cluster_stopping = False  # the whole cluster is stopping
+        self.is_cluster_stopping = False  # if so, the stop waits for the others' last writes
         self.writes_last_snapshot = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
         self.worker_port: WorkerPort | None = None
@@ -220,6 +220,7 @@ class NodeService:
         self.state.fail(f"the serving thread has failed: {error!r}", 1)
         self.front.halt("the node has failed")
         self.shard.drop_consensus()
+        # A shutdown that is under way must not go on waiting for consensus.
         if self._stop is not None:
             self._stop.over()
 
@@ -247,7 +248,7 @@ class NodeService:
         """The data are loaded for the first time, so clients may connect."""
         self.startup_access.begin()
         self._open_ports()
-        if self.ports is not None:
+        if self.ports is not None:  # otherwise `_open_ports` has failed the start
             if self.worker_port is not None:
                 listener, admits = self.worker_port
                 connect = partial(
@@ -302,7 +303,7 @@ class NodeService:
     def _check_outage(self) -> None:
         """Have `Outage` time a lack of a leader. It warns first, and later calls `_send_away`."""
         if self.shard.role.serving:
-            self.front.mark_connected()
+            self.front.mark_connected()  # undoes the `mark_cut_off` in `_send_away`
         if not (self._is_removed or self.state.is_stopping):
             peers = self.status.get("peers", [])
             self._outage.check(self.shard.role.serving, self.loop.time(), peers)
@@ -388,6 +389,7 @@ class NodeService:
     def is_in_programs_callback(self) -> bool:
         """Whether the loop is running a task or callback that a handler has left on it."""
         loop: Any = self.loop
+        # `is_in_callback` is True only inside callbacks of ours.
         return not (loop.is_in_callback or self.handling)
 
     def call(self, call: Call) -> None:
@@ -462,6 +464,7 @@ class NodeService:
         if not self.state.is_stopping:
             self.state.begin_stop()
             self.startup_access.save()
+            # `is_stopping_all` says that `pyraft-fast dev` is stopping all its nodes.
             self.is_cluster_stopping = self.is_cluster_stopping or is_stopping_all()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

@@ -10,8 +10,8 @@ So the first worker records the node's real folder, and later workers use that o
 start would not help: gunicorn would exit, and its supervisor would start it in the empty folder.
 
 The old workers may all be gone before a new one has imported the program, and the server's first
-process runs none of our code. The record is therefore a temporary file. Nobody is left to delete
-it when the server ends, so the next server does that.
+process usually runs none of our code. The record is therefore a temporary file. Nobody is left to
+delete it when the server ends, so the next server does that.
 """
 
 from __future__ import annotations
@@ -40,8 +40,9 @@ def pin_folder(node: Host, settings: Settings, server_pid: int) -> None:
 
     If the settings lead somewhere else, this logs an error that names both folders.
     """
-    # A server's first process has no later workers to tell. And records go by the node's address,
-    # which identifies no node if its port is 0 (any free port).
+    # If the server's first process starts the node, no record is needed: it has no workers, or they
+    # inherit its node by a fork, as with gunicorn's `--preload`. And records go by the node's
+    # address, which identifies no node if its port is 0 (any free port).
     if server_pid == os.getpid() or not settings.port:
         return
 
@@ -99,6 +100,7 @@ def _records_folder(parent: str, uid: int) -> Path:
         raise PermissionError(f"{folder} is not this user's private folder")
 
     # systemd deletes temporary files after ten days, except in a folder that a process has locked.
+    # The descriptor stays open to hold that lock, and `@cache` keeps us from opening more.
     with contextlib.suppress(OSError):
         fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_SH | fcntl.LOCK_NB)
     return folder

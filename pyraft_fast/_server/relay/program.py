@@ -60,7 +60,8 @@ class Program(NamedTuple):
 
     def call_factory(self) -> None:
         """Make the application as the server does, since that may load the program's settings."""
-        if self.factory.endswith(")"):  # `factory_in` has removed empty parentheses
+        # `factory_in` has removed empty parentheses, so any that remain hold arguments.
+        if self.factory.endswith(")"):
             raise NotImportable(f"the server passes arguments to its factory, {self.factory}")
         if self.factory:
             pkgutil.resolve_name(self.factory)()
@@ -121,7 +122,7 @@ def factory_in(argv: Sequence[str]) -> str:
     for previous, word in pairwise(argv):
         match = APPLICATION.fullmatch(word)
         is_called = match is not None and (match["call"] or "--factory" in argv)
-        # The values of these options of uvicorn look the same.
+        # These options of uvicorn also take values of the form `a:b`, which are no applications.
         if is_called and previous not in ("--loop", "--http", "--ws", "--header"):
             return word.removesuffix("()")
     return ""

@@ -9,9 +9,7 @@ current *link* (see `links`), which leads to the mirror, or to our own node afte
 
 For each new owner, `SharedNode` calls `use`, and passes on that owner's messages through `report`
 and `note_admission`. It calls `use(None)` when the owner is gone, and `close` when this process
-stops. A link's methods return errors rather than raise them. Its `read` runs a function until that
-has a result, and `is_leaving` says that its node is about to stop or has stopped. `sync` asks the
-owner to bring the mirror up to date, and to send it all later changes.
+stops. A link `is_leaving` if its node is about to stop or has stopped.
 """
 
 from __future__ import annotations
@@ -65,7 +63,9 @@ class RemoteNode:
     ) -> None:
         self.status: dict[str, Any] = {}  # as the owner last reported it
         self.has_status = threading.Event()
-        self.is_established = False  # this server's node is past its first start
+        # The node has been ready in this server before, or has changed owners. A new worker's web
+        # application then starts without waiting for it (`SharedNode.joins_running_server`).
+        self.is_established = False
         self._is_admitted = False  # the owner has accepted this worker's release
         self._was_refused = False  # an owner has told us to wait for the next one
         self.mirror = Mirror(machines, store)
@@ -165,7 +165,9 @@ class RemoteNode:
     ) -> object:
         """Run a read on the current link, and retry it if the node moves.
 
-        The time limit of a waiting function counts from `began_at`, even across a takeover.
+        Once the function has waited on the mirror, its time limit counts from `began_at`, even
+        across a takeover. A `LocalLink` never calls `on_wait`, so a read that has waited only there
+        is timed by our own node, and `has_waited` stays False.
         """
         timer: asyncio.TimerHandle | None = None
         has_waited = False
@@ -225,12 +227,12 @@ class RemoteNode:
         if status.get("is_established"):
             self.is_established = True
         if "level" in status:
-            # The level is the version of the rules that the cluster follows.
-            self._store.level = status["level"]  # decides how calls to machines are named
+            # A client applies no log, so its store must be told the agreement's level.
+            self._store.level = status["level"]
         self.has_status.set()
 
     def note_admission(self, is_admitted: bool) -> None:
-        """Take the owner's answer to our hello."""
+        """Note whether a dedicated node accepts the release that we described on connecting."""
         self._is_admitted = is_admitted
         if not is_admitted:
             self._was_refused = True
@@ -252,18 +254,17 @@ class RemoteNode:
             return
         self.connections.why_not_ready = None
 
-        # A new owner sends nothing to the mirror until it gets a `sync`. Readers of `node.changes`
-        # that are already waiting send none, so we do it on their behalf.
+        # A new owner sends nothing to the mirror until it gets a `sync`. A read sends its own, but
+        # an idle `node.changes` waits on the buffer of changes, outside any read, so we send one
+        # for it. Each repeat also updates the mirror's time and log index, which otherwise arrive
+        # only with changes and reads.
         while isinstance(link, OwnerLink):
             if self._uses_mirror:
                 link.sync()
             await asyncio.sleep(SYNC_SECONDS)
 
     async def close(self) -> None:
-        """Let commands in flight finish, end the sessions, and fail the blocked commands.
-
-        A session is the cluster's record of a caller's last write, which makes retries safe.
-        """
+        """Let commands in flight finish, end our RAFT.ONCE sessions, and fail blocked commands."""
         self._is_closed = True
         for answer in list(self._tasks):
             answer.set(TryAgain(NOT_RUNNING))

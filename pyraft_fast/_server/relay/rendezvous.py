@@ -121,6 +121,8 @@ def connect(
         except OSError:  # it has no socket, or has just ended
             return None
 
+        # The greeting is empty if the owner has hung up. It then counts as neither our server's nor
+        # another's, and we return None.
         expected = GREETING.pack(PROTOCOL, server_pid)
         is_our_server = greeting[len(PROTOCOL) :] == expected[len(PROTOCOL) :]
         if is_our_server and greeting != expected:

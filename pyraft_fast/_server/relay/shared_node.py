@@ -148,6 +148,7 @@ class SharedNode:
         self._code = stamp_code()
         self._release = OwnRelease()  # remembers whether an owner has met a newer release than ours
         self._server_pid = family.server_pid()
+        # A dedicated process uses the folder that its worker has pinned.
         if assignment is None:
             pin_folder(node, node.engine.settings, self._server_pid)
         self._folder = node.engine.settings.folder
@@ -251,7 +252,7 @@ class SharedNode:
             raise
 
     def joins_running_server(self) -> bool:
-        """Whether this is a later worker of a server whose node is past its first start.
+        """Whether this is a client of a node that has been ready before, or has changed owners.
 
         The startup of such a worker's web application need not wait until the node is ready.
         """
@@ -355,6 +356,8 @@ class SharedNode:
             engine.worker_port = WorkerPort(for_calls, family.is_trusted)
             listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
+            # Without sockets, a worker can still use the node itself. A dedicated process would be
+            # out of every worker's reach.
             if self._assignment is not None:
                 raise StartError(f"cannot create a socket in {self._folder}: {error}") from None
             node.log_warn(
@@ -402,6 +405,7 @@ class SharedNode:
 
         if not is_outdated.get(None):
             return
+        # Clients can connect before the node has started. Let that start finish before we undo it.
         self._has_started.wait()
         with self._role_lock:
             if self._is_ending.is_set():
@@ -425,6 +429,7 @@ class SharedNode:
             self._engine.worker_port = None
         if self._owner is not None:
             self._run_in_loop(self._owner.close, ended)
+        # The feed's listener is our `Journal`, which has passed changes on to the mirrors.
         self._node.machines.feed.listener = self._engine.lock = None
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
@@ -461,6 +466,8 @@ class SharedNode:
         if self._is_newer(stamp_code()):
             request = request._replace(program=request.program._replace(traits={}))
 
+        # The new process inherits the control socket, and greets the other workers on it while it
+        # imports the program.
         folder, nid = self._folder, self._node.nid
         try:
             listener = self._listener = rendezvous.listen(folder, socket_name(nid))
@@ -488,7 +495,8 @@ class SharedNode:
         """Wait until a new process has started the node, and connect. Returns None if we stop."""
         if not launch.wait_for_report(lambda: self._node.shutdown_flag):
             self._is_ending.set()
-            if os.getpid() == self._server_pid:  # otherwise it goes on for the other workers
+            # If only a worker is stopping, the others still need the new process.
+            if os.getpid() == self._server_pid:
                 launch.stop()
             return None
 
@@ -525,6 +533,8 @@ class SharedNode:
 
     def _stand_by(self, remote: RemoteNode, connection: socket.socket | None) -> None:
         """In a client's standby thread: use one owner after another, until we take over or stop."""
+        # Follow an open connection even if we are stopping. `_follow` then ends it properly, with
+        # the goodbye that a dedicated owner expects.
         while connection is not None or not self._is_ending.is_set():
             if connection is not None:
                 self._follow(remote, connection)
@@ -545,6 +555,8 @@ class SharedNode:
                 with self._role_lock:
                     if not self._is_ending.is_set():
                         connection = self._take_over(remote)
+                # We are the owner now, or are stopping. If we still have the lock, a handover or
+                # `close` releases it.
                 if connection is None:
                     return
 
@@ -606,6 +618,7 @@ class SharedNode:
         elif is_running(self._server_pid):
             node.log_info(f"process {os.getpid()} starts the node again")
         else:
+            # A dedicated process ends when its server is gone, so a new one would not last.
             node.log_warn(f"the node has ended with its server, process {self._server_pid}")
             node.shutdown()
             return None
@@ -635,6 +648,7 @@ class SharedNode:
 
     def _use_own_engine(self) -> None:
         """Send new calls straight to our own engine, whose node is now ready."""
+        # If a handover has begun meanwhile, calls must keep waiting for the next owner.
         if self._local is not None and not self._local.is_leaving:
             self._engine.remote = None
 
@@ -693,6 +707,8 @@ class SharedNode:
 
     def forked(self) -> None:
         """In a forked child: let go of the parent's lock and sockets."""
+        # Without a relay loop, the parent's run has not begun or is over. The exception is a parent
+        # that is a forked child itself, and starts its loop only at its first call.
         if self._thread is None and not self._is_child:
             return
 

@@ -49,7 +49,11 @@ OVERLAP_SECONDS_MAX: Final = 60.0
 
 
 class ReleaseAge(enum.Enum):
-    """A worker's release, compared with that of this process."""
+    """A worker's release, compared with that of this process.
+
+    `meet` detects only newer releases, and takes all others for SAME. `owner` changes that to
+    OLDER, or NEWER to WAITING, when the worker itself says so (see `own_release`).
+    """
 
     OLDER = enum.auto()
     SAME = enum.auto()
@@ -78,21 +82,23 @@ class Succession:
         self._own = own
         self._files = files
         self._worker_variables = set(own.worker_variables)
-        # The requests of our release's workers, by pid; others are added only while there are
-        # worker variables.
+        # The requests that `check_worker_variables` compares, by pid. Further workers of our
+        # release are added only while there are worker variables.
         self._workers = {own.worker_pid: own}
         # When the workers last differed in all worker variables.
         self._disagreed_at = time.monotonic()
         self._next: Request | None = None  # for the successor; None leaves the node to a worker
         self._has_met_launcher = False  # the worker that `own` came from has connected
         self._is_for_newer_worker = False  # the replacement is due because of a newer worker
-        self.is_superseded = False  # the youngest worker so far has a newer release
+        # The youngest worker so far has a newer release. The owner's status passes this on, and so
+        # our own workers learn that they are old.
+        self.is_superseded = False
         self._youngest_at = own.code.taken_at
         self.is_due = threading.Event()
         self.has_successor = False  # it has imported the program, and waits for the lock
 
     def meet(self, code: CodeStamp, request: Request | None) -> Worker:
-        """Compare a new client's release with ours."""
+        """Compare a new client's release with ours. Our own forked children have no `request`."""
         change = "the code" if code.replaces(self._own.code) else self._files.changed_for(code)
         if not change and request is not None:
             change = self._changed_directory(request) or self._changed_variable(request)
@@ -190,7 +196,9 @@ class Succession:
         if later_seconds <= 0:  # a worker that started before ours cannot have a newer release
             return ""
         if later_seconds < SIBLING_SECONDS_MAX and is_running(own.worker_pid):
-            # Otherwise a variable with a worker's number would restart the node for every worker.
+            # This looks like a sibling of the worker that `own` came from. If that one had ended,
+            # this could be its replacement in a quick reload. Differences between siblings must not
+            # count, or a worker's number would restart the node for every worker.
             self._worker_variables.update(names)
             self._node.log_warn(
                 f"workers that started together differ in {', '.join(names)}, so the node ignores "
@@ -204,6 +212,7 @@ class Succession:
         request = self._next
 
         def is_called_off() -> bool:
+            # `_next` differs if this replacement was called off and another has become due since.
             return is_stopping() or not self.is_due.is_set() or self._next is not request
 
         # Closing the launch tells the successor to take the lock, so that must follow `stop_node`.
@@ -221,5 +230,6 @@ class Succession:
             except (NotImportable, ConfigError, StartError) as error:
                 self._node.log_warn(f"the new process has failed, so a worker takes over: {error}")
 
+            # Without a successor we stop too, unless called off, so that a worker can take over.
             if self.has_successor or not is_called_off():
                 stop_node()
