@@ -95,7 +95,7 @@ class Cluster:
         self, *machines: type[Machine], nodes: int = 3, handlers: Handlers | None = None
     ) -> None:
         # The twin imports the user's script only for its definitions. There, this call raises, so
-        # that a script without a main guard does not run its test again. Elsewhere it does nothing.
+        # that a script without a main guard does not run its test again. Otherwise it does nothing.
         stop_script()
 
         # A real node checks only a sample of the values that it stores, by decoding them again and
@@ -145,7 +145,7 @@ class Cluster:
         versions = self.leader.node.machines.versions
         for words in versions.local_entries():
             # `write_ahead` proposes an entry, and SYSTEM_TARGET marks it as the node's own, not a
-            # client's. Each must be applied before the generator can compute the next.
+            # client's. Each must be applied before `local_entries` can compute the next.
             self.leader.shard.proposer.write_ahead(words, SYSTEM_TARGET)
             self._settle()
 
@@ -336,7 +336,7 @@ class Cluster:
             known = [added.pop(machine.machine_name, machine) for machine in self._program.machines]
 
             # The old entries cannot be compared under the new program, so the log and the history
-            # begin anew from a snapshot.
+            # begin anew from a snapshot. Its `command_count` is a position in the new history.
             base = self._write_snapshot()._replace(command_count=0)
             self._group.entries = RecordedEntries(base)
             self._history = History()
@@ -350,7 +350,7 @@ class Cluster:
 
         The remaining nodes replay the whole log, on top of the checkpoint at which it begins.
         """
-        self._group.starts += 1
+        self._group.starts += 1  # new sessions, or new batches would be skipped as duplicates
         for old in self._replicas:
             old.abort()
             self._program.dismiss(old.node)
@@ -462,6 +462,8 @@ class Cluster:
         if interruption is not None:
             raise interruption
         for replica in self._replicas:
+            # A node that fails while it is starting or stopping gets no exit status or reason.
+            # Reading `exit_status` also keeps a failure from becoming the exit status of pytest.
             if replica.state.has_failed and replica.node.exit_status:
                 raise RaftException(f"node {replica.number} has failed: {replica.node.exit_reason}")
 

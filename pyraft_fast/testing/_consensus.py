@@ -154,7 +154,8 @@ class InMemoryConsensus:
     `saved` is the checkpoint from which the node starts. `events` has the node's callbacks, which
     `post` queues on the timeline. The exchange goes like this:
 
-    1. We post `ready`. The node loads the checkpoint, and calls `applied`.
+    1. We post `ready`, with the node's identity and the checkpoint's path and index.
+       The node loads the checkpoint, and calls `applied`.
     2. The node sends writes with `propose`, or with `pass_on` if they involve the write pipeline.
     3. We put *records* into the ring, and post `records`. A record is an encoded log entry, or the
        answer to a `read`.
@@ -193,7 +194,8 @@ class InMemoryConsensus:
     def pass_on(self, *batches: BatchToExecute | ExecutedBatch) -> None:
         """Commit batches, or send them to the leader's write pipeline if it has yet to run them.
 
-        A cut node's executed batch is dropped. Its sender tries again after the event `resend`.
+        An executed batch is dropped if this node is cut or there is no majority. Its sender tries
+        again after the event `resend`. A batch for the leader's pipeline is always delivered.
         """
         group = self._group
         for batch in batches:

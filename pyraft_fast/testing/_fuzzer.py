@@ -213,8 +213,8 @@ def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any
         if not isinstance(error.__cause__, raises):
             raise
     except RaftException as error:
-        # A program refuses a command on purpose with its own subclass of RaftException. These two
-        # classes are how a node reports a mistake in the program.
+        # A node reports a mistake in the program with exactly these two classes. We compare the
+        # type, since a program may raise a subclass to refuse a command on purpose.
         if type(error) in (CommandError, UnknownCommand) and not isinstance(error, raises):
             raise
     return None

@@ -101,9 +101,11 @@ class History:
 class Recorder:
     """Reports the effects of one replica's commands to a history.
 
-    The replica passes each logged command to `watch`, and runs the result in place of its handler.
-    `where` names the replica in reports. `number` is the position in the history at which it
-    starts, which is above 0 if it has loaded a snapshot that includes commands.
+    The replica passes each logged command to `watch`, and runs the returned function in place of
+    the command's handler.
+
+    `where` names the replica in reports. `number` is the position in the history at which the
+    replica starts, which is above 0 if it has loaded a snapshot that includes commands.
     """
 
     def __init__(
@@ -149,7 +151,10 @@ class Recorder:
         return run
 
     def _run(self, command: BoundCommand, node: Any, words: list[Any]) -> Any:
-        """Run a handler, and return its answer or error. As on a real node, it sees a loop."""
+        """Run a handler, and return its answer or error. As on a real node, it sees a loop.
+
+        We bypass `command.perform`, which would swallow a Ctrl-C that is meant for the test.
+        """
         try:
             return with_loop(self._loop, command.function, node, words)
         except RaftException as error:
@@ -164,6 +169,9 @@ class Recorder:
         keys = key_recorder.keys()
         if keys is None:
             return {EVERYTHING: (b"", None)}, []
+
+        # A key outside database 0 is a pair (database, key), which `held_by` looks up from the main
+        # store. The order of keys has to be read from each database in turn.
         store = self._store
         changed = set(keys[0])
         held = {key: held_by(store, key) for key in keys[0]}

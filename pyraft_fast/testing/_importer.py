@@ -3,9 +3,10 @@
 A script without a main guard does its work on import. The twin needs only its definitions, so it
 runs the script up to the first `Cluster(...)` or the first start of a node, and stops there.
 
-To stop it, both of those raise `_ProgramStarts`. The half-run module keeps all that it has defined
-up to that line. This works only for a file that we run ourselves. Python discards a module whose
-ordinary import fails, so if such a module starts a node, we ask the user for a main guard.
+To stop it, we raise `_ProgramStarts`: from a node's start during any import, and from `Cluster`
+only while the main script runs. The half-run module keeps all that it has defined up to that line.
+This works only for a file that we run ourselves. Python discards a module whose ordinary import
+fails, so if such a module starts a node, we ask the user for a main guard.
 """
 
 from __future__ import annotations

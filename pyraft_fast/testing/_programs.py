@@ -151,7 +151,8 @@ class ProgramCode(MutableMapping[str, Any]):
             check_class(kind)
             name = getattr(kind, "machine_name", None)
             for node in self._nodes:
-                # `lineages` has the node's machines by name, so this is another class of that name.
+                # `lineages` has the node's machines by name. If the node knows the name but not
+                # this class, another class has taken the name.
                 if kind not in node.machines and name in node.machines.versions.lineages:
                     raise ConfigError(
                         f"this class and one that the cluster runs are both called {name!r}: call "

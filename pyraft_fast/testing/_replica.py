@@ -150,6 +150,7 @@ class SimulatedEngine(Engine):
         future.set(CommandError("a test cluster makes no backups; use node.checkpoint(path)"))
         return future
 
+    # Downloads of the log and of a backup get the same refusal.
     read_entries = read_backup = begin_backup  # type: ignore[assignment]
 
 
@@ -159,7 +160,11 @@ class SimulatedSender(ProgramSender):
     def ask(
         self, words: list[Any], blocks: bool, level: ReadLevel | None, timeout: float | None
     ) -> Future:
-        """Send a call. One with a timeout is retried, so waiting for it must advance the clock."""
+        """Send a call, and return a future that advances the clock when it is waited for.
+
+        Without a timeout, the call goes straight to the engine, which returns such a future. With
+        one, it is retried, and the ordinary future that spans its attempts needs `drive`.
+        """
         ask = partial(super().ask, words, blocks, level, timeout)
         engine = cast(SimulatedEngine, self.node.engine)
         return ask() if timeout is None else engine.drive(ask)

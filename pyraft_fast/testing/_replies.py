@@ -99,7 +99,7 @@ class Reply(PendingRead):
     __slots__ = ("_time",)
 
     def __init__(self, time: SimulatedTime, words: Sequence[Any], target: int = 0) -> None:
-        super().__init__("")
+        super().__init__("")  # the name only serves to fill `cmd`, which we replace
         self.cmd = words
         self.worker_offset = target
         self._time = time

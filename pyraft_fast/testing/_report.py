@@ -72,6 +72,8 @@ def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
         yield f"was {after.name} {where}"
     for key in {**before.held, **after.held}:
         yield from _key_parts(key, one, plain_bytes)
+
+    # The two orders can be compared only if they are of the same keys.
     if before.added != after.added and {*before.added} == {*after.added}:
         old, new = (", ".join(map(shown_key, added)) for added in (before.added, after.added))
         yield f"added in a different order {where}: {new} instead of {old}"

@@ -36,7 +36,7 @@ from pyraft_fast.machines._values.records import hints_of, list_fields
 from pyraft_fast.testing._steps import keywords_of
 
 Strategy: TypeAlias = "st.SearchStrategy[Any]"
-Overrides: TypeAlias = Mapping[Any, Strategy]  # the test's overrides, by type or parameter name
+Overrides: TypeAlias = Mapping[Any, Strategy]  # by type, or by a parameter's or field's name
 DAY: Final = dt.datetime(2026, 1, 1, tzinfo=dt.timezone.utc)
 SIZE_MAX: Final = 3  # elements per container
 

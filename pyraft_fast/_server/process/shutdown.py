@@ -72,8 +72,8 @@ class ShutdownHost(Protocol):
     readiness: Readiness
     waits: Waits
     grouping: GroupReplica
-    is_cluster_stopping: bool
-    writes_last_snapshot: bool
+    is_cluster_stopping: bool  # all other nodes are being stopped too
+    writes_last_snapshot: bool  # while we set this, `Engine` waits beyond its time limit
     stopped: Future
 
 
@@ -102,6 +102,8 @@ class ShutdownSequence:
             self._ports.stop_accepting()
         self._link.restarts.cancel()  # a pending restart of a crashed consensus process
         service.waits.end_all(refusal())
+
+        # A node that was removed from the cluster keeps refusing with the error that says so.
         self._front.gate.closed = self._front.gate.closed or refusal()
 
         # Stop other threads from proposing writes directly. Then retry the commands that were
@@ -109,7 +111,7 @@ class ShutdownSequence:
         self._proposer.reclaim()
         self._front.calls.retry()
         self._front.resume()
-        service.readiness.report()
+        service.readiness.report()  # tells the other nodes that this one is no longer ready
         self._finish()
 
     # Finish
@@ -149,7 +151,8 @@ class ShutdownSequence:
     def _refuse_rest(self) -> None:
         """Refuse unsent commands, and then any that were waiting behind them.
 
-        All sent commands must have been answered, or replies would be out of order.
+        No client may still wait for a sent write. Its replies would be out of order, and the loop
+        below would never end, since such a write cannot be refused.
         """
         refused = refusal()
         is_awaited = True
@@ -194,16 +197,20 @@ class ShutdownSequence:
     def _write_last(self) -> None:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
         service = self._service
+
+        # If consensus has exited meanwhile, `over` has run and has stopped the snapshot writer.
         service.writes_last_snapshot = (
             needs_last_snapshot(self._shard) and self._link.process is not None
         )
         if not service.writes_last_snapshot:
             self._end()
-        elif self._saving.writer.busy:
+        elif self._saving.writer.busy:  # that snapshot may lack the last entries, so ask again then
             service.loop.call_later(POLL_SECONDS, self._write_last)
         else:
             future = Future(("snapshot",))
             future.add_serving_callback(lambda _: service.loop.call_soon(self._end))
+
+            # The future is set even if the snapshot fails. None asks for no copy of the file.
             self._saving.write([(future, None)])
 
     # End
@@ -212,7 +219,7 @@ class ShutdownSequence:
         """Ask consensus to exit. `over` follows when it has, or after a time limit."""
         service = self._service
         service.writes_last_snapshot = False
-        if self._link.process is not None:
+        if self._link.process is not None:  # otherwise its exit has already led to `over`
             self._link.process.shutdown()
             service.loop.call_later(END_SECONDS_MAX, self.over)
 
@@ -229,10 +236,12 @@ class ShutdownSequence:
     def _stop_parts(self) -> None:
         service = self._service
         service.grouping.stop()
-        self._shard.drop_consensus()
+        self._shard.drop_consensus()  # answers the sent writes with UNCERTAIN
         self._refuse_rest()
         self._shard.monitor.stop()  # drops replies that wait for other nodes to confirm our data
 
+        # Consensus can report no more roles, so we clear the role ourselves. Assigning it skips the
+        # usual callbacks, such as `on_candidate`, but a leader's program must hear of the loss.
         before = self._shard.role
         self._shard.roles.current = RoleStatus(NO_ROLE.role, before.term, "", "", False)
         if before.role == "leader":
@@ -247,6 +256,8 @@ class ShutdownSequence:
         now = service.loop.time()
         if now >= self._silent_at:
             self._front.close_clients()
+
+        # `workers` has the connections from a web server's other processes.
         has_connections = bool(self._front.clients or self._front.workers)
         if has_connections and now < self._silent_at + UNREAD_SECONDS_MAX:
             service.loop.call_later(POLL_SECONDS, self._close)

@@ -43,7 +43,10 @@ def on_signals(
 ) -> Iterator[None]:
     """Call `stop` on SIGINT, SIGTERM and SIGHUP, unless the program handles them itself.
 
-    This works only in the main thread. `in_asyncio` also replaces the handler of `asyncio.run`.
+    Outside the main thread this does nothing, because `signal.signal` would raise there.
+
+    `asyncio.run` installs a Ctrl-C handler that cancels its main task. With `in_asyncio` we replace
+    that too, so that a task that waits for the node to stop returns normally.
     """
     if threading.current_thread() is not threading.main_thread():
         yield

@@ -72,6 +72,8 @@ def config_warnings(settings: Settings) -> list[str]:
 def _limit_warnings(settings: Settings) -> list[str]:
     """Warn of limits and restrictions that will not take effect as they are configured."""
     warnings = []
+
+    # If the operator has not chosen maxclients, lowering it goes against no configuration.
     is_default = settings.clients_max == Settings.clients_max
     if settings.clients_allowed < settings.clients_max and not is_default:
         warnings.append(
@@ -183,6 +185,7 @@ def host_of(address: str) -> str:
 
 
 def _lists_other_machines(settings: Settings) -> bool:
+    """Whether another member has a non-loopback IP address. A name might stand for loopback."""
     hosts = [host_of(address) for _, address in settings.others]
     return any(host[:1].isdigit() and not is_loopback(host) for host in hosts)
 
@@ -208,14 +211,17 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
     Raises StartError.
     """
     main, port, binds = settings.bind_host, settings.port, settings.binds
-    # With several addresses, `::` must leave IPv4 alone, or it would collide with the others.
+
+    # With several addresses, `::` must leave IPv4 alone, or it would collide with the others. The
+    # port for other nodes is bound only on `main`, so it has nothing to collide with.
     is_alone = len(binds) == 1
     yield listen(main, port, CLIENT_BACKLOG, "for clients", has_both_families=is_alone)
     peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
     yield listen(main, peer_port, PEER_BACKLOG, "for other nodes")
 
     # Skip a second name of one address, as in `localhost 127.0.0.1`. Also skip an optional address,
-    # written as in `-::1`, if this host does not have it.
+    # written as in `-::1`, if this host does not have it. `main` is bound already, and is listed
+    # so that it gets its TLS port and its other names are skipped.
     hosts = [main, *(address.removeprefix(OPTIONAL) for address in binds)]
     taken: set[str] = set()
     for host in hosts:
@@ -225,6 +231,8 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
         taken.add(address)
         if host != main:
             yield listen(host, port, CLIENT_BACKLOG, "for clients", has_both_families=False)
+
+        # If the two ports are equal, the ordinary listener for clients speaks TLS.
         if settings.tls_port and settings.tls_port != port:
             yield listen(host, settings.tls_port, CLIENT_BACKLOG, "for TLS", "--tls-port", is_alone)
 

@@ -48,7 +48,7 @@ def usage_of(pid: int) -> Usage:
 
 
 class ReportingService(Protocol):
-    """A server or task that the program runs beside its node. It is no `NodeService`."""
+    """A server or task that the program runs beside its node (not a `NodeService`)."""
 
     name: str
 
@@ -81,6 +81,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     shard, writer, ports = service.shard, service.saving.writer, service.ports
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
     found.update(
+        # These describe the credentials for links between nodes, and the certificate for clients.
         credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
         evicts=settings.eviction != NO_EVICTION,
         processes={
@@ -136,7 +137,7 @@ def _disk(folder: str) -> dict[str, int]:
 
 
 def _reached(found: dict[str, Any]) -> dict[str, int]:
-    """On a leader, count the voters with recent contact, including itself."""
+    """On a leader, count the voters with recent contact, and itself if it is a voter."""
     if found["role"] != "leader":
         return {}
     others = [
@@ -144,5 +145,7 @@ def _reached(found: dict[str, Any]) -> dict[str, int]:
         for member in found["members"]
         if member["nid"] != found["nid"] and member["role"] == "voter"
     ]
+
+    # `contact_ms` is -1 for a member that we have never heard from.
     near = sum(0 <= other.get("contact_ms", -1) <= REACHED_MS_MAX for other in others)
     return {"voters_reached": near + (found["nid"] in found["voters"])}
