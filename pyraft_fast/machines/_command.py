@@ -294,6 +294,7 @@ class MachineCommand:
                 self._lineage.check_pin(method, version, int(wanted))
             if is_earlier:
                 self._check_count(version, words)
+            # `_check_fields` parses the arguments as a Python caller's data, so it needs a pin.
             if is_earlier and wanted:
                 self._check_fields(version, words)
             # Validators must behave alike in every thread, so they do not see its event loop.

@@ -325,7 +325,8 @@ class Machine:
     machine_drops: ClassVar[Sequence[str]]
 
     # The node sets these on the instance that it makes. `_work` is the running command's
-    # transaction, and `_fields` holds the fields that are not dicts.
+    # transaction, and `_fields` holds the fields that are not dicts. `_random` and `_others`
+    # implement `random` and `other`.
     _work: MachineTransaction
     _fields: StoredFields
     if TYPE_CHECKING:
@@ -423,7 +424,7 @@ class Machine:
         # Note the wait, so that it can be raised again if a bare `except` swallows it. Otherwise
         # half a write would be stored. Inside a call through `other`, we make no note: the
         # exception undoes that call as it leaves it, so the calling machine may catch it and go on.
-        # A called method that swallows its own wait is not noticed.
+        # A called method that swallows its own wait is not noticed, and keeps its changes.
         if self._work.savepoint is None:
             self._work.waited = nothing
         raise nothing

@@ -96,7 +96,10 @@ class Savepoint:
             self.outer.note_order(items)
 
     def keep(self, value: Any) -> None:
-        """Remember the contents of an object, and of all objects in it."""
+        """Remember the contents of an object, and of all objects in it.
+
+        We do not look inside callable objects or those in SHARED, so changes there are not undone.
+        """
         todo = [value]
         while todo:
             one = todo.pop()

@@ -289,7 +289,7 @@ class Shape(NamedTuple):
         ]
 
     def codes(self, method: Method) -> tuple[int, int]:
-        """Return a command's two fingerprints: `code`, and that of all source that it reaches.
+        """Return a command's `code`, and a fingerprint of all source that the command reaches.
 
         Old logs name the code that wrote them by these checksums. They take milliseconds to
         compute, so they are cached.
@@ -301,6 +301,7 @@ class Shape(NamedTuple):
     def code(self, method: Method) -> int:
         """Return a checksum of a command's code and the state's types, or 0 without source."""
         total = fingerprint(method.function)
+        # `declared` is the type as it is written, before `bind` has filled in its type variables.
         forms = [form.declared for form in self.forms]
         classes = dict.fromkeys(cls for form in forms for cls in fingerprinted(form))
         types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
@@ -667,6 +668,7 @@ def _repeated_steps(kind: type[Machine], fields: Collection[str]) -> Iterator[tu
             str(function.__annotations__),
         )
 
+    # Version 1 has no migration that could have been copied.
     for earlier in (cls for cls in kind.machine_earlier if getattr(cls, "machine_version", 0) > 1):
         before = [traits(converter) for _, converter in _converters(earlier)]
         for name, converter in _converters(kind):
@@ -906,6 +908,7 @@ def _all_earlier(kind: type[Machine]) -> list[type[Machine]]:
     """Return the classes that a machine names as `earlier`, and those that they name in turn."""
     classes = [kind]
     for later in classes:  # the list grows during the loop
+        # We skip a class that is no machine. `_versions.release` reports that mistake.
         earlier = (cls for cls in later.machine_earlier if hasattr(cls, "machine_version"))
         classes += [cls for cls in earlier if cls not in classes]
     return classes[1:]

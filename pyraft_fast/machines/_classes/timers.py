@@ -245,8 +245,9 @@ class TimerTable(StoredDict):
                     data = decode(encode(words[at]))
                     words[at] = transaction.unknown.restore(None, form, data, values[at])
 
-            # A timer that keeps setting itself for the same past time would stay first in line for
-            # ever, and no later timer would run. So it moves up to the present.
+            # A timer whose write schedules itself again, for the same time or an earlier one, would
+            # stay first in line for ever, and no later timer would run. So the new timer gets the
+            # present time instead.
             timer = Timer(command, words, due, 0, "", clock)
             firing = self._firing
             if firing is not None and firing.command == command and due <= self._due(firing):
@@ -257,6 +258,7 @@ class TimerTable(StoredDict):
 
     def _writer(self, command: str) -> Any:
         """Return a write's `Method`, with the codecs that all nodes know at the cluster's level."""
+        # `transaction.rules` may be out of date, since migrations call this between commands too.
         rules = self.transaction.current_rules()
         method = self._writes[command]
         is_current = all(rules.writer_of(form) is form for form in method.forms)

@@ -410,7 +410,10 @@ class MachineExecutor(Executor):
         return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), True, room, share)
 
     def _room(self, find: FindRun, words: list[Any], key: object, value: object) -> int:
-        """The number of blocked callers to wake: 1 if the write would now finish or fail."""
+        """The number of blocked callers to wake: 1 if the write would now finish or fail.
+
+        The server passes the changed `key` and its `value`, but the dry run needs neither.
+        """
         try:
             return int(not isinstance(self.guard.dry_run(find(words).dry_run, words), Wait))
         except Exception:
@@ -478,7 +481,8 @@ def _moved_names(overlay: Overlay, change: StoreChange) -> list[str]:
         for name in change.removed:
             if change.items.get(name) is not None:
                 moved.append(name)
-    if overlay.is_timed or overlay.ends:  # some items have deadlines
+    # Items may have deadlines in flight (`is_timed`) or in the store (`ends`).
+    if overlay.is_timed or overlay.ends:
         # An expired item may still be in the store. Setting it creates a new item, which must not
         # inherit the old one's position.
         for name in change.items:

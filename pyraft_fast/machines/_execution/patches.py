@@ -15,7 +15,7 @@ from pyraft_fast._commands.state.results import Stored
 from pyraft_fast._native._msgpack import shared_length
 
 ANCHOR_LENGTH: Final = 32  # this much of the new value is looked up in the old one
-PIECES_MAX: Final = 256
+PIECES_MAX: Final = 256  # after this many, the rest of the new value becomes one last piece
 
 Patch: TypeAlias = list[str | bytes | list[int]]
 
@@ -25,7 +25,9 @@ def make_patch(old: Stored, new: Stored) -> Patch:
     pieces: Patch = []
     old_at = 0  # where the last shared slice ended
     new_at = 0
-    skip = 0  # doubles while nothing matches, so that unrelated values cost few searches
+    # The distance from `new_at` to the next anchor. It doubles while nothing matches, so that
+    # unrelated values cost few searches.
+    skip = 0
     while new_at + skip + ANCHOR_LENGTH <= len(new) and len(pieces) < PIECES_MAX:
         # Look for a short piece of the new value in the old one: first where it would be if nothing
         # had moved, and then anywhere after the last match.

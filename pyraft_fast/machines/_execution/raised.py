@@ -129,6 +129,7 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
         if read and sent.is_wrapped:
             error = HandlerError(message)
             error.__cause__ = raised
+            # The rebuilt cause may lack the attributes from which the original made its text.
             error._cause_text = read.text
         elif isinstance(raised, RaftException):
             error = raised if _reads_as(raised, line) else _with_text(raised, line, message)

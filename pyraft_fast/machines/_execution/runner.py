@@ -234,7 +234,8 @@ class CommandRun:
             if shown is not loop:
                 set_loop(loop)
 
-        # `write` and `dry_run` check the bindings themselves, after `settle`.
+        # A computed write and a dry run check the bindings later, after `settle`. A write that
+        # every node runs is not checked if it returns.
         if not self.transaction.is_write:
             self._check_bindings(self.fields)
 
@@ -284,6 +285,7 @@ class CommandRun:
             has_changes = transaction.settle()  # encodes the fetched values, to find changes
             if transaction.captured is not None:
                 self._check_bindings(self.bindings)
+            # A tentative write that has met unknown fields will be run again by a newer node.
             if has_changes and not (self.is_tentative and transaction.has_unknown):
                 transaction.commit()
             return value

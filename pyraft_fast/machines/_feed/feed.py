@@ -96,7 +96,7 @@ class FeedReader(Protocol):
 
 
 NEVER: Final = (-1, 0)  # a position before all changes
-CHANGE_BYTES: Final = 256  # what a buffered change takes besides its value
+CHANGE_BYTES: Final = 256  # a change's size besides its value; only backlogs count it
 
 
 class Feed:

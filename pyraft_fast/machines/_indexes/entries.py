@@ -9,8 +9,7 @@ the cursors of pages.
 
 Three functions of `_native._index` read values. `follow` returns the field at a path. `fields_key`
 joins the sort keys of all columns, for one element of an indexed list, and `prefixes` does so for
-every element. A `Scalar`'s `infos` are msgspec's descriptions of its alternatives. A record
-`is_array` if it is stored by position, like a NamedTuple, so its fields cannot be found by name.
+every element.
 """
 
 from __future__ import annotations
@@ -67,7 +66,7 @@ EXAMPLES: Final[dict[type, Any]] = {
 
 
 class InvalidCursor(CommandError):
-    """A page was asked for with a text that no earlier page has given out."""
+    """A page was asked for with a cursor that is malformed, or does not fit the index."""
 
 
 class Column:
@@ -104,13 +103,18 @@ class Column:
                 "instants. Declare datetime itself, or index a property that returns .timestamp()"
             )
 
-        # A label is an enum, a literal or a str. An unreadable one, like a newer enum member,
-        # equals no readable one. So a query for one value need not worry about such an item.
+        # Here a *label* is an enum, a literal or a str. An unreadable one, like a newer enum
+        # member, equals no readable one, so a query for one value can ignore such an item. We
+        # cannot assume that for a number, which has equal values in several types. Nor can we for
+        # "address.city": decoding fails for `address` as a whole, perhaps because of its `zip`, so
+        # the city may still be the one that the query asks for.
         is_top_level = len(self.path) <= 1 and self.split is None and not self.has_property
         self.is_label = is_top_level and all(_is_label(leaf) for leaf, _ in leaves)
         self.example = 0 if is_number else EXAMPLES.get(kind, "")  # of a comparable value
-        self.kept = ORDERED if self._foreign is None else frozenset()  # these need no conversion
-        # Gives a value in a type that has a sort key, or None if it has no place in the order.
+        # Values of the classes in `kept` have a sort key as they are. `comparable` converts the
+        # others. It returns None for a NaN, which has no order and so gets no entry. A field that
+        # is itself None is not converted, and does get an entry.
+        self.kept = ORDERED if self._foreign is None else frozenset()
         self.comparable = comparable if self._foreign is None else self._comparable
 
     def _leaves(
@@ -130,7 +134,7 @@ class Column:
                     yield from self._leaves(inner, at + 1, split)
 
     def misorders(self, bound: object) -> bool:
-        """Whether the field has numbers or addresses, which their text puts in the wrong order."""
+        """Whether the field is sorted as text, although it or `bound` is a number or an address."""
         if self._foreign is None or not self.is_sorted_as_text:
             return False
         cls = self._foreign.cls
@@ -200,13 +204,17 @@ class Projected(Codec):
 
 
 def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
-    """A codec that reads only these fields, into dicts. The others may be large, or unreadable."""
+    """Return a codec that skips the fields outside `paths`, which may be large or unreadable.
+
+    It reads records into dicts. A record that is stored by position (`is_array`), like a
+    NamedTuple, is still decoded whole, and so fails if any of its fields is unreadable.
+    """
     if not all(paths):  # an empty path asks for the whole value
         return codec
     if type(codec) is ItemsCodec:
         return ItemsCodec(list, projection(codec.item, paths))
-    # A foreign union, such as `Tagged`, has its own way to tell its alternatives apart, so it is
-    # decoded whole.
+    # A union that msgspec cannot handle (`is_foreign`) has its own way to tell its alternatives
+    # apart, so it is decoded whole. `UUID | str`, for example, is stored with a tag.
     if isinstance(codec, Choice) and not codec.is_foreign:
         return Projected(codec, paths)
     if not isinstance(codec, RecordCodec) or codec.is_array:
@@ -255,7 +263,8 @@ class Gap(NamedTuple):
 class Layout:
     """The fields of one index over values of one type. Raises TypeError.
 
-    An index by key has no `columns`. Its queries compare the parts of keys of the type `names`.
+    `form` is the type of the table's values, and `names` that of its keys. An index by key has no
+    `columns`, since its queries compare the keys, or the parts of tuple keys.
     """
 
     def __init__(
@@ -296,6 +305,7 @@ class Layout:
         """
         for element in [None] if self.list_path is None else follow(value, self.list_path):
             key = fields_key(self.steps, value, element)
+            # A key with a None begins with TOP, which `layers.take` has removed from `entry`.
             if key is not None and entry.startswith(key.removeprefix(TOP)):
                 break
         return [

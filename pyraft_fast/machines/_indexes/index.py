@@ -315,7 +315,8 @@ class Order:
     def check_range(self, low: Any, high: Any, selected_fields: int) -> None:
         """Raise TypeError for a range of numbers or addresses that are sorted by their text.
 
-        Other such types only get a warning, since the text of a path may be just what is meant.
+        For other such types, like paths, the order of the text may be just what is meant. They get
+        a warning, unless the bound is itself text.
         """
         # The order does not matter for fields that the subscript or two equal bounds fix.
         equal_fields = count_equal(low, high)
@@ -361,6 +362,7 @@ class Order:
         """The keys of neighbours that have equal fields. Call it inside a command."""
         self.indexer.table.walk()
         self.indexer.prepare(self.entries)
+        # The range ends before the entries with a None, which never count as duplicates.
         named = ((entry, name_in(entry)) for entry in self.entries.between(b"", TOP))
         # Without its end, which identifies the item, an entry has only the indexed fields.
         cut = ((entry.removesuffix(self.indexer.end_of(name)), name) for entry, name in named)

@@ -126,7 +126,7 @@ class Indexer(View):
         # The length of the keys, if they are tuples of ints. Those are sorted without decoding.
         self._integer_parts = len(table.plain_parts) if str not in table.plain_parts else 0
         self._reads_all = False  # whether to try the whole value before the projection
-        self._notes = noting()
+        self._notes = noting()  # decoding sets its `lacks_generated` if it has made up a default
 
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
         # The indexed parts that might come out differently if they were decoded again, as with a
@@ -522,7 +522,8 @@ class Indexer(View):
         owners: dict[bytes, list[str]] = {}  # the changed items, by the prefixes that they get
         for name, stored in changes.items():
             if stored is not None:
-                # `walk_max` limits the tables that a migration may use, and `prepare` checks it.
+                # During `migrate`, `prepare` raises for a table with more than `walk_max` items. So
+                # it must run whenever that limit is set, even if the indexes are ready.
                 if not self.is_ready or table.transaction.walk_max:
                     self.prepare(index)
                 for prefix in index.layout.prefixes(self.part_of_stored(name, stored)):

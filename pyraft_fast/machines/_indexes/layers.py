@@ -18,7 +18,9 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._native._index import SortedEntries
 
-TOP: Final = b"\xff"  # after a prefix, greater than all entries that have it
+# This byte has two uses. In front of an entry, it marks one that has a None among its fields. As
+# the end of a range, `prefix + TOP` is greater than all entries with that prefix.
+TOP: Final = b"\xff"
 RUN_ENTRIES_MIN: Final = 8  # a shorter run of hidden entries is filtered instead of skipped
 
 
@@ -63,7 +65,9 @@ class Layer:
         self.below = below
         # For each changed item, by name: its entries below, and its entries in this layer.
         self.items: dict[str, tuple[list[bytes], list[bytes]]] = {}
-        self.unseen: Any = set()  # the items that its owner has yet to bring up to date
+        # The names whose entries here are out of date. `Indexer.with_in_flight` or
+        # `OwnChanges.layer_of`, whichever has made the layer, updates those before a query.
+        self.unseen: Any = set()
         self._hidden = SortedEntries()  # all of these are below
         self._added = SortedEntries()  # none of these are
 

@@ -128,6 +128,7 @@ class OwnChanges:
             # Unless a list is indexed, an item has one entry. It is below too, so it is unchanged.
             before = entries
         elif type(below) is Layer and name in below.items:
+            # The item has a change in flight, whose new entries are the ones below ours.
             before = below.items[name][1]
         else:
             before = self._indexer.stored_entries(index, name)
@@ -155,6 +156,7 @@ class OwnChanges:
         names = table.due_names(layer.filtered // HIDING_COST)
         if names is not None:
             for name in names:
+                # If the command has set or removed the item, `_update` decides its entries.
                 if name not in table.held and name not in table.changes:
                     self._put(index, layer, name, [])
             layer.has_due = False
