@@ -380,8 +380,8 @@ class Machines:
                 raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
             if patience is None and release.awaits_defaults():
                 raise TryAgain(f"{lineage.name} is still waiting for the default of a new field")
-            # If the catalog has no entry yet, this sets the hidden field VERSION for the length of
-            # the read, and returns whether it did.
+            # Until the catalog has an entry, each command notes its class's version in a hidden
+            # field. `stamp` returns whether it has set that field. A read never commits this.
             return lineage.stamp(release)
 
         # A command without parameters, whose result is passed on unencoded, and which may wait.

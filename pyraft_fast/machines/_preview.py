@@ -47,6 +47,8 @@ def preview(release: Release, part: str, offset: int, key: str | None) -> Any:
     machine = release.machine
     shape = release.shape
     tables = {name: vars(machine)[name] for name in map(shape.attribute, shape.tables)}
+    # Counts and positions include expired items that the log has not removed yet. `_items` skips
+    # those, so a page may have fewer rows.
     counts = {name: len(table.data) for name, table in tables.items() if not name.startswith("@")}
     largest = max(counts, key=counts.__getitem__, default=SINGLE_VALUES)
     forms = _single_forms(machine, shape)

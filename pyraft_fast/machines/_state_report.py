@@ -175,7 +175,7 @@ def _names(table: StoredDict, start: int, stop: int) -> Iterable[str]:
 
 
 def _encoded(form: ValueType, value: Any) -> bytes:
-    """A value as JSON. What JSON cannot hold, such as a dict with tuples as keys, becomes text."""
+    """Return a value as JSON, or its `repr` if JSON cannot hold it, as with tuples for keys."""
     if isinstance(value, str | bytes) and len(value) > VALUE_BYTES_MAX:
         return _cut(repr(value[:VALUE_BYTES_MAX]))
     try:

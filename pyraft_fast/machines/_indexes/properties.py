@@ -34,7 +34,8 @@ def evaluated(value: Any, paths: list[tuple[str, ...]], failures: list[str]) -> 
     """Return the fields and properties of a value at these paths, as nested dicts.
 
     The path ("lines", "total") gives `{"lines": [{"total": 5}, {"total": 7}]}`. An empty path gives
-    the value itself. A property that fails gives `...`, and adds its error to `failures`.
+    the value itself. A property that fails gives `...`, and adds its error to `failures`. An
+    index over that property then leaves the item out.
     """
     if value is None or value is ... or not all(paths):
         return value

@@ -41,7 +41,7 @@ from pyraft_fast.machines._values.leaves import standard
 if TYPE_CHECKING:
     from pyraft_fast.machines._indexes.indexer import Entries, Indexer
 
-# One page passes this many items to `where`, unless its limit is higher.
+# One page passes at most this many items to `where`, or `limit` items if that is more.
 SCAN_ITEMS_MAX: Final = 1000
 FILTERED_ENTRIES_MIN: Final = 16  # taken at a time, after some were filtered out
 
@@ -101,6 +101,7 @@ class Query:
             first, last = first or b"", last or b""
 
         if self._table.has_str_keys and self._index.layout.is_by_key:
+            # The key is the only column, so a subscript is both ends of the range.
             self._set_name_range(equal or fields_of_bound(low), equal or fields_of_bound(high))
             return
 
@@ -261,7 +262,11 @@ class Query:
             wanted = max(limit - len(existing), FILTERED_ENTRIES_MIN)
 
     def _existing(self, entries: list[bytes], own: OwnChanges, layer: OwnLayer) -> list[bytes]:
-        """Filter out removed and expired items, and keep later queries from meeting them again."""
+        """Filter out removed and expired items, and hide the removed ones from later queries.
+
+        `hide_due` adds up the entries that queries have had to filter. Once that work outweighs
+        decoding the expired items, it hides them all, and clears `layer.has_due`.
+        """
         table = self._table
         existing = []
         due_count = 0
@@ -350,6 +355,8 @@ class Query:
 
     def _skip(self, cursor: list[Any], reverse: bool) -> None:
         """Narrow the range to the entries that follow a cursor."""
+        # Even with a None among the fields, the position has no leading TOP. `take` applies the
+        # range to both sequences of entries, and merges them without that byte.
         *fields, name = cursor
         entry = self._index.layout.place(fields) + self._indexer.end_of(name)
         if reverse:

@@ -113,7 +113,8 @@ def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
 def assign_for_command(machine: StateOwner, name: str, value: Any, resets: dict[Any, Any]) -> None:
     """Set an ordinary attribute, and add a function that restores it to `resets`.
 
-    The transaction calls all `resets` before each command. They stay, so we warn only once.
+    The transaction calls all `resets` before each command, and never removes one. So we warn only
+    once for each attribute.
     """
     own, key = vars(machine), (id(machine), name)
     if key not in resets:

@@ -147,11 +147,12 @@ class PausedTtlTable(StoredDict):
 
 
 def _counts(other: Any, more: dict[str, Any]) -> Counter[Any]:
+    """Return `Counter(other, **more)`, where `other` may also be a machine's dict."""
     return Counter(other.copy() if isinstance(other, StoredDict) else other, **more)
 
 
 def _tally(other: Any, more: dict[str, Any]) -> dict[Any, int]:
-    """Like `_counts`. Making a Counter takes longer than counting a short list."""
+    """Like `_counts`, but count a list, tuple or set in a plain dict, which is quicker to make."""
     if more or type(other) not in (list, tuple, set):
         return _counts(other, more)
     counts: dict[Any, int] = {}

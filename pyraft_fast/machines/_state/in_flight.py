@@ -27,7 +27,7 @@ class InFlight:
     def __init__(self, transaction: MachineTransaction) -> None:
         self._transaction = transaction
         self._overlays: dict[str, Overlay] = {}  # by store name
-        self._calls: deque[CallChanges] = deque()  # that they hold, oldest first
+        self._calls: deque[CallChanges] = deque()  # the calls in the overlays, oldest first
 
     def begin(self, batches: list[list[CallChanges]]) -> None:
         """Let the following calls see the changes of these batches, which are oldest first.

@@ -40,8 +40,8 @@ class KeyOrder:
         self._stored_count: int | None = None
 
         # Catch up with the command's changes so far. `changes` has encoded values, with None for a
-        # removal, and `removed` also has the items that were set again afterwards. `was_there`
-        # tells whether an item existed before the command.
+        # removal. `removed` names each removed item, even one that was set again. `was_there` tells
+        # whether an item existed before the command. Serial 0 precedes all our loops.
         changes = table.changes
         for name in chain(table.removed, changes):
             if (name in table.removed or changes[name] is None) and table.was_there(name):

@@ -60,7 +60,8 @@ class Overlay:
         self._is_near = False  # whether `earliest_ms` was within NEAR_MS at the last batch
         self.is_timed = False  # whether this batch has dealt with any deadline
         self.until_ms = 0  # the earliest deadline of a live item that was looked at
-        # The items that have got a deadline since the last `walk`. None before a batch's first.
+        # The items that have got a deadline since the last `walk`. It is None until the batch has
+        # called `walk` for the first time.
         self._unwalked: list[str] | None = None
 
         # The names that each subscriber has yet to see. `growth` subscribes under the key None.
@@ -117,6 +118,8 @@ class Overlay:
                     self.appended[name] = None
             self.items[name] = stored
             self.changed_by[name] = changes
+            # None hides the item's old deadline. The one in the store still counts for
+            # `earliest_ms`, because `growth` compares with the store, where the item may expire.
             if (self.deadlines or self.ends) and self.deadline_of(name) is not None:
                 self._note_deadline(self.ends.get(name))
                 self.deadlines[name] = None
@@ -223,6 +226,7 @@ class Overlay:
             if self.earliest_ms != 0:
                 self._is_ahead(self.earliest_ms)
             if self.ends:
+                # If no deadline is left, this is 2**63 - 1, which no entry's time reaches.
                 self._is_ahead(self.store.deadline_after(self.store.now_ms))
         elif not names:
             return

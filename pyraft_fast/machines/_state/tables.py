@@ -12,11 +12,13 @@ unchanged.
 These fields of `StoreView` describe the running command:
 
 - `held` has its mutable values, of which it has assigned those in `set_names`.
-- `changes` has its encoded values, with None for a removal. `removed` also has the items that it
-  has set again afterwards.
-- `deadlines` has the deadlines that it has set, while `ends` has those in the store.
-- `updated` has the items that it has read. Assigning a number to one keeps its deadline, as in
-  `hits[ip] += 1`, whereas an assignment without a read removes it.
+- `changes` has its encoded values, with None for a removal.
+- `removed` names each item that the command has removed, even if it has set that item again.
+- `deadlines` has the deadlines that the command has set, while `ends` has those in the store.
+- `updated` names the items that the command has read with `[]`, `get` or `setdefault` while the
+  table had any deadline. Replacing such an item's number keeps its deadline, as in `hits[ip] += 1`,
+  whereas an assignment without a read removes the deadline. `items()` counts as reading every item,
+  but `in`, `keys()` and `values()` do not count. `_note_read` has the exceptions of earlier levels.
 
 If the command may block, `transaction.looks` collects the items that it has read, so that a change
 to one wakes it. There, `self.key` stands for the whole machine.
@@ -106,7 +108,9 @@ class StoredFields(StoreView):
         defaults: dict[str, Any],
     ) -> None:
         super().__init__(store_name, transaction)
-        # `forms` are the declared types. At old levels, `codecs` is replaced by their encodings.
+        # Both map a field's name to a form. `forms` has the declared types, and `codecs` the forms
+        # with which commands encode and decode. They are the same, unless `_legacy` has replaced
+        # `codecs` with forms that write the bytes of an earlier level.
         self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
         # The machine's attributes by their stored names, where the two differ.
@@ -151,6 +155,7 @@ class StoredFields(StoreView):
         value = self.fetch(name)
         if value is GONE:
             default = self.default_of(name)
+            # Defaults are encoded, so a default of None is bytes here.
             if default is None:
                 raise AttributeError(f"{self.store_name}.{name} has no value yet, and no default")
             form = self.codecs[name]
@@ -193,14 +198,17 @@ class StoredDict(StoreView):
         # With `has_changing_text`, another Python or library may write a key differently, as for
         # IPv6.
         is_respelled = names.traits.has_spellings or names.traits.has_changing_text
-        # Below level 10, the elements of such a set were stored in any order.
+        # A key may contain a set whose elements `<` cannot sort, such as a set of sets. Below level
+        # 10, its name listed those elements in any order.
         is_respelled = is_respelled or names.traits.has_unsortable_sets
         self.spellings = Spellings(self) if is_respelled else None
 
         # Whether the running command has begun a loop, and whether it has used `items()`. The
         # latter counts as reading every item.
         self.is_iterated = self.has_read_items = False
-        self.resizes = 0  # changes when it gains or loses a key, or the command ends
+        # A loop compares this with its value at the loop's start. It rises when a key is removed,
+        # when one is added while `is_iterated` is set, and when the command ends.
+        self.resizes = 0
         self.has_warned = False  # about a resize during a loop
         # The items with a deadline that the command has assigned, without saying if it stays.
         self.unstated: set[str] = set()
@@ -243,9 +251,13 @@ class StoredDict(StoreView):
                     is_legacy = not self.transaction.rules.has_exact_values
                     # This encodes the key only to check its constraints.
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
-                # A key with several valid spellings, like a Decimal, may come back in another one,
-                # and `Spellings` still finds it. With `has_changing_text` that would fail, because
-                # the canonical name is then just `names.name(key)`.
+                # The item must be found by the key that a loop decodes from `name`, so that key
+                # must give `name` again. Only keys with `has_spellings`, like Decimals, are exempt:
+                # `Spellings` matches them by a normalized text, in which 10.50 is 10.5. It cannot
+                # normalize a key with `has_changing_text`, and matches an old name only by decoding
+                # it and writing it again. So a new name of that kind must be stable. The last
+                # condition covers keys that have `Spellings` only for their sets, which we write in
+                # one fixed order.
                 has_one_name = (
                     self.spellings is None
                     or self.names.traits.has_changing_text
@@ -405,7 +417,12 @@ class StoredDict(StoreView):
         return value
 
     def _note_read(self, name: str, value: Any, is_get: bool) -> None:
-        """Record that the command has read an item with `get`, or else with `setdefault`."""
+        """Count a `get` or `setdefault` as a read, so that an assignment may keep the deadline.
+
+        `is_get` tells which of the two was called. At the newest level, both always count. At
+        earlier levels, a write that every node runs must decide as earlier releases did: reading a
+        text may not count, and in an old log only a `get` of a number does.
+        """
         if self.transaction.rules.counts_as_read(self, value, is_get):
             self.updated.add(name)
 
@@ -479,7 +496,12 @@ class StoredDict(StoreView):
             self.overlay.walk()
 
     def check_size(self) -> None:
-        """Raise TooManyItems if a migration may not go through all items in one log entry."""
+        """Raise TooManyItems if `migrate` goes through a table of more than `walk_max` items.
+
+        A small `migrate` runs like any write: it occupies the leader, and its changes go into one
+        log entry. A loop could change every item. After this exception, the migration refuses the
+        machine's writes, and runs `migrate` again without the limit.
+        """
         if self.transaction.walk_max and len(self.data) > self.transaction.walk_max:
             self.transaction.stop_migrate(TooManyItems())
 
@@ -495,6 +517,8 @@ class StoredDict(StoreView):
 
     def _find_key_order(self) -> KeyOrder | None:
         """The command's `KeyOrder`, or None while the stored names need no correction."""
+        # `stored_names` skips expired items by itself. But a `KeyOrder` remembers the count and the
+        # first live name, so that repeated calls need not pass the expired items again.
         if self.key_order is None and (self.changes or self.set_names or self.has_due()):
             self.key_order = KeyOrder(self)
         return self.key_order
@@ -580,15 +604,15 @@ class StoredDict(StoreView):
         return self.count_stored() if key_order is None else key_order.count()
 
     def keys(self) -> Any:
-        """All keys."""
+        """Like `dict.keys`."""
         return TableKeys(self)
 
     def values(self) -> Any:
-        """All values."""
+        """Like `dict.values`. For keeping deadlines, this does not count as reading the items."""
         return TableValues(self)
 
     def items(self) -> Any:
-        """All keys with their values."""
+        """Like `dict.items`. For keeping deadlines, a loop over it counts as reading all items."""
         return TableItems(self)
 
     def pop(self, key: Any, default: Any = NONE) -> Any:
@@ -644,12 +668,16 @@ class StoredDict(StoreView):
             self.resizes += 1
 
     def _tracks_single_items(self) -> bool:
-        """Whether removing an item takes more than noting its name."""
+        """Whether `clear` must call `remove` for each item, and cannot just note all names."""
+        # `remove` discards the command's copy, change and deadline of an item. It also refuses an
+        # item in `retyped`, which may not be written while other nodes declare another type.
         if self.held or self.changes or self.deadlines or self.retyped:
             return True
+        # The command's index queries and its savepoint must be told of each removal.
         if self.own_changes is not None or self.transaction.savepoint is not None:
             return True
-        # Without an overlay, every node runs this write, and must act as earlier releases do.
+        # Both ways record the same removals. Still, the shortcut is confined to the write pipeline.
+        # Any other write runs on every node, and must act as earlier releases do.
         return self.overlay is None
 
     def copy(self) -> dict[Any, Any]:

@@ -206,6 +206,8 @@ class MachineTransaction:
         `may_wait` says that the command may block in `Machine.wait`, so we record all that it
         reads.
         """
+        # A read also begins with `is_write` set, so that it can note its machine's version. A
+        # signal handler's call may interrupt a direct read just then, and is not inside a write.
         if self.is_open and self.is_write and not self.in_direct_read():
             self.refuse_nested(self.command, command)
         if self.parts:  # the last `end` has failed, as it may when memory runs out
@@ -382,7 +384,9 @@ class StoreView:
         self.retyped: set[str] = set()
         # `migrate` may replace these items but not read them. Each comes with the reasons.
         self.misread: dict[str, list[str]] = {}
-        self.may_drop = True  # whether writes delete the fields in the class's `drops` yet
+        # Whether writes delete the fields in the class's `drops`. They wait until all nodes have
+        # those `drops`, since a release on only some nodes may still be rolled back.
+        self.may_drop = True
 
         # The state of the running command, by the items' names. `forget` resets it.
         self.is_used = False
@@ -391,8 +395,9 @@ class StoreView:
         # The items to store when it is done. None removes an item.
         self.changes: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
-        self.removed: set[str] = set()  # if they are set again, they move to the end
-        # The items that it has read. Assigning a number to one of them keeps its deadline.
+        self.removed: set[str] = set()  # even if set again, which moves an item to the end
+        # The items that it has read while the table had deadlines. Assigning a number to one of
+        # them keeps its deadline; see `tables`.
         self.updated: set[str] = set()
 
         self.views = transaction.views.setdefault(store_name, [])
@@ -422,7 +427,7 @@ class StoreView:
         raise NotImplementedError
 
     def before(self, name: str) -> Any:
-        """Return what `settle` compares a fetched item with: its earlier stored value, or None."""
+        """Return the stored value with which `settle` compares a fetched item, or None."""
         return self.found(name)
 
     def found(self, name: str) -> Any:
@@ -816,7 +821,11 @@ class StoreView:
                 derived.restart()
 
     def take(self, store: Store) -> None:
-        """Store changes from the log, which the caller has put into `changes` and `deadlines`."""
+        """Store changes from the log, which the caller has put into `changes` and `deadlines`.
+
+        Unlike `put`, this need not discard converted values: `capture` has added their removal from
+        the spare store to the same log entry.
+        """
         self._write(store)
         self._report()
 

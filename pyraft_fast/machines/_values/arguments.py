@@ -125,6 +125,7 @@ class ArgumentIntake:
         notes.has_unknown = False
         value = self._parse(word, notes if is_typed else NEW_TEXT)
         try:
+            # The flag keeps the names of time zones, which only a prepared word can carry.
             data = form.plain(value, not form.traits.takes_bytes)
             if notes.has_unknown:
                 unknown = UnknownFields()

@@ -93,6 +93,7 @@ class Codec:
         does that. A local answer is never encoded, so it is copied here instead.
         """
         if purpose.is_strict:
+            # These purposes check only types. The final `lower` checks any constraints.
             strictly = LEGACY_STORE if purpose.is_legacy else STORE
             return self.lower(self.lift(decode(encode(value)), strictly), purpose)
         return plain(value) if purpose.is_local else value

@@ -305,8 +305,11 @@ class RecordCodec(Codec):
 
     def _regular_items(self, value: Any, purpose: Purpose) -> list[Any] | None:
         """Return the values of the fields, or None if this value or purpose needs `lower`."""
+        # Only `lower` limits the depth of recursion, and reports a record to the carrier.
         if type(value) is not self._class or self.is_recursive or purpose.carrier is not None:
             return None
+        # These need other entries than the prepared ones: shown data have the own names, a key
+        # omits fields with `compare=False`, and a model in a call may add GIVEN.
         if purpose.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
             return None
         if self.has_extras and getattr(value, EXTRA):
@@ -538,7 +541,8 @@ def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: P
         purpose.lacks_default |= field.has_default
         purpose.lacks_generated |= field.is_generated
 
-    # A probe only asks whether the program's factory would run, so it stops before that.
+    # A pass with `is_probe` only asks whether the program's factory would run. The note above is
+    # its answer, and the error stops the pass before the factory is called.
     if _is_required(field, purpose) or (field.is_generated and purpose.is_probe):
         raise ValidationError(f"Object missing required field `{field.stored_name}`")
     if purpose.is_answer and field.has_default:

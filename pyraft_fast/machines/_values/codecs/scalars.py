@@ -243,6 +243,8 @@ class Scalar(Codec):
         kind = type(value)
         if kind is self._first or _is_among(kind, self._classes):
             return True
+        # A string of a `Literal` fits. The value of an enum's member does not, since it would come
+        # back as that member.
         return kind is str and type(self._members.get(value)) is str
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
