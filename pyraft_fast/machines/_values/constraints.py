@@ -137,8 +137,10 @@ def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
 def is_converted(cls: Any, name: str, info: Any) -> bool:
     """Whether a pydantic field has a validator, whose result need not meet the field's limits.
 
-    `tree` drops all limits of such a field. `converts` sees no `@field_validator`, but also serves
-    the annotations inside a field, and leaves the legacy check in force.
+    `tree` drops the limits on such a field as a whole, under legacy rules too. `converts` is a
+    similar test for any annotation in a model, such as that of a list's elements. It sees only the
+    metadata, and so no `@field_validator`. Where only `converts` holds, legacy rules still check
+    the limits.
     """
     validators = pydantic_internals.decorators_of(cls).field_validators.values()
     is_named = any({name, "*"} & {*validator.info.fields} for validator in validators)

@@ -30,7 +30,9 @@ class ViewedTable(Protocol):
     """A `StoredDict` of `_state`, which imports this package."""
 
     has_str_keys: bool
-    has_read_items: bool  # the command has used `items()`, so an assignment may keep an expiry
+    # The command has used `items()`, which counts as reading every item. An item that was read
+    # keeps its expiry in an update such as `table[key] = count + 1`.
+    has_read_items: bool
     is_iterated: bool  # the command has begun a loop, so new keys must be counted in `resizes`
     is_incomplete: bool  # stored items may still lack a generated default
     resizes: int  # changes whenever the table gains or loses a key
@@ -131,9 +133,10 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     """
     form, names = table.form, table.in_order(backwards)
 
-    # The table does not hold immutable (fixed) values, so there is nothing to forget. An opaque
-    # value has a foreign class, which we cannot inspect. During a call through `self.other(...)`, a
-    # savepoint refers to every value that it might have to restore, so none may be forgotten.
+    # A transaction holds decoded values only if they can change, so with a fixed type there is
+    # nothing to forget. An opaque value has a foreign class, which we cannot inspect. During a call
+    # through `self.other(...)`, a savepoint refers to every value that it might have to restore, so
+    # none may be forgotten.
     keeps_all = form.is_fixed or form.traits.is_opaque or table.transaction.savepoint is not None
 
     # A foreign class with a hash may still change in place, unseen by `Loop`. But up to level 9, it

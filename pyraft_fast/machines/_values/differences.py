@@ -81,7 +81,7 @@ class Comparison:
         self._counts_set = counts_set
         self._seen: dict[int, Any] = {}  # by id
         self._fields: dict[int, Any] = {}  # the objects in fields, once all of them are compared
-        self._undeclared: list[Difference] = []
+        self._undeclared: list[Difference] = []  # candidates, which may turn out to be alike
 
         # First compare the fields. Other attributes are only collected, in `_undeclared`.
         self._compare(given, back, None)

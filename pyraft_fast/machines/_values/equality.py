@@ -20,7 +20,8 @@ PLAIN: Final = (str, bytes, int, float, list, tuple, dict)
 def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
     """Like `==`, but NaN equals itself, and objects without `__eq__` count by their attributes.
 
-    With `may_parse`, plain data may come back as another class, as "/srv" does for a `Path`.
+    With `may_parse`, plain data may come back as another class, as "/srv" does for a `Path`. That
+    extends to the parts of containers, but not to the fields of records.
     """
     if value is back:
         return True
@@ -46,6 +47,7 @@ def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
 
 
 def _attributes(value: Any) -> dict[str, Any]:
+    """The public entries of `__dict__`. Changes to slots and private attributes go unnoticed."""
     if not hasattr(value, "__dict__"):
         return {}
     return {name: getattr(value, name) for name in sorted(records.own_attributes(value))}

@@ -69,7 +69,8 @@ class Foreign(Custom):
 
     Its serializer runs at every store, and its validator at every load. Either may change a value,
     as by writing a password as asterisks. So a value for the state or for Python code is read back,
-    and refused if it differs. Keys and answers to Redis clients are not checked.
+    and refused if it differs, unless it is raw input (see `_is_input_for`). Keys and answers to
+    Redis clients are not checked.
     """
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
@@ -101,6 +102,8 @@ class Foreign(Custom):
         self.has_records = bool(records)
         self._has_typed_dicts = "typed-dict" in types
         self._has_iterators = "generator" in types
+        # pydantic reads both of these types as iterators. `_value_of` makes a list only of an
+        # `Iterable`.
         self._is_iterator = self._is_iterable or (get_origin(cls) or cls) is Generator
 
     def or_none(self) -> Foreign:
@@ -136,6 +139,8 @@ class Foreign(Custom):
         `title` looks unknown, since pydantic does not write it. If we kept it, each load would
         overwrite the current `subject` with it.
         """
+        # The carrier adds the fields to this copy. `data` stays as pydantic has written it, so
+        # `unknown_in` returns just the additions.
         whole = plain(data)
         added: dict[tuple[type, str], FieldPlaces] = {}  # by class and name
         for codec, fields, record in find_records(whole, data, value, self._has_typed_dicts):
@@ -245,7 +250,9 @@ class Foreign(Custom):
     def _note_unknown(self, data: Any, value: Any, purpose: Purpose) -> None:
         """Tell the purpose of the fields that the data have, and this release would not write."""
         written = self._rewritten(data, value)
-        if purpose.carrier is None and written == data:  # the common case: nothing is unknown
+        # Equal data have no unknown fields. A carrier must learn of their records all the same, or
+        # it would take them for new ones, which may inherit the unknown fields of others.
+        if purpose.carrier is None and written == data:
             return
         for codec, fields, record in find_records(data, written, value, self._has_typed_dicts):
             unknown = codec.unknown_in(fields)

@@ -152,8 +152,9 @@ def own_member(value: Enum, classes: Iterable[Any]) -> Enum:
     This happens when a migration stores `v1.State.PAID` in a field of type `v2.State`. Members are
     stored by value, but `auto()` may have renumbered them, so we match by name.
 
-    Without such a match, `value` is returned, and will be read as the member that has its value.
-    That is right if the member was renamed. Otherwise we raise TypeError.
+    If no name matches, `value` is returned, and will be read as the member that has its value. That
+    is right only for a renamed member, so we raise TypeError if the value belongs to an unrelated
+    one. If no member has the value, it is left to the caller to refuse it.
     """
     names = type(value).__members__
     for member in (m for cls in classes if issubclass(cls, Enum) for m in cls.__members__.values()):

@@ -52,8 +52,9 @@ RULES: Final[dict[str, tuple[Callable[[Any, Any], Any], str]]] = {
 class Limit:
     """One limit, such as `Limit("gt", 0)`.
 
-    If it is one of pydantic's, `regex_engine` is pydantic's setting of that name, and pydantic
-    judges values of the LIMITED_CLASSES. In all other cases, the tests in RULES do.
+    Passing a `regex_engine`, which is pydantic's setting of that name, marks any limit as
+    pydantic's, even `gt`. pydantic then judges values of the LIMITED_CLASSES, unless it cannot
+    build that limit for their class. In all other cases, the tests in RULES judge.
     """
 
     def __init__(self, name: str, bound: Any, regex_engine: str | None = None) -> None:

@@ -62,8 +62,9 @@ class PydanticCodec(RecordCodec):
         return super().lower_other(value, purpose)
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        # Only the purposes for a newly arrived argument have `has_limits`. With the others, the
-        # class is read like a plain dataclass.
+        # The validators run when the argument first arrives, and only those purposes have
+        # `has_limits`. Any other pass reads it later, or as a part of a record that pydantic checks
+        # as a whole, and treats the class like a plain dataclass.
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
 

@@ -246,8 +246,8 @@ def check(value: Any, fields: dict[str, Any]) -> None:
 
 def is_default(info: Any, value: Any) -> bool:
     """Whether a field or private attribute certainly has its default."""
-    # Other factories may give another value each time. `is True` guards against an `==` that
-    # returns no bool, as that of a numpy array.
+    # Only these factories are called, since the program's own may give another value each time. `is
+    # True` guards against an `==` that returns no bool, as that of a numpy array.
     if info.default_factory in (list, dict, set):
         return (value == info.default_factory()) is True
     return (value == info.default) is True

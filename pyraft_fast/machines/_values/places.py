@@ -38,8 +38,8 @@ from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.revised import Revised
 
-# These decide the paths in stored catalogs, so they must not change. Release 0.8 has no homes. The
-# second limit is so high that no type which that release could handle gets any here.
+# These decide the paths in stored catalogs, so they must not change. Release 0.8 always lists every
+# path. To match it, FORMER_PATHS_MAX gives homes only to types too large for that release.
 PATHS_MAX: Final = 10_000
 FORMER_PATHS_MAX: Final = 2_000_000
 

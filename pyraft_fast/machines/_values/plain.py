@@ -111,7 +111,10 @@ from_exact_json: Final = msgspec.json.Decoder(float_hook=_number).decode
 
 
 def rank(data: Any) -> tuple[str, Any]:
-    """Return a sort key that orders any data, so that a set is always stored in one order."""
+    """Return a sort key that orders any data, so that a set is always stored in one order.
+
+    This order decides the stored bytes, on which all nodes must agree.
+    """
     if isinstance(data, Enum):
         return rank(data.value)
     if isinstance(data, list | tuple | dict):

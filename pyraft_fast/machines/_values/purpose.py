@@ -23,6 +23,7 @@ class Purpose:
         self.has_limits = "limits" in rules  # constraints must hold
         self.has_zones = "zones" in rules  # times keep the names of their zones
         # Times also keep their `fold`, which marks the hour that repeats when summer time ends.
+        # Only `_legacy` uses "no folds".
         self.has_folds = self.has_zones and "no folds" not in rules
         self.is_key = "key" in rules  # equal values get the same spelling
         self.is_call = "call" in rules  # the data are words of a command
@@ -58,7 +59,9 @@ class Purpose:
     def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
         """Call `lift(data, other)`, to lift a part of a value under other rules.
 
-        Of the notes from that pass, only `has_unknown` reaches this purpose.
+        This serves arguments, whose readers ask for `has_unknown`, so only that note reaches this
+        purpose. The carrier is not passed on: `UnknownFields.note` finds an argument's unknown
+        fields afterwards.
         """
         if not self.takes_notes:
             return lift(data, other)

@@ -323,6 +323,8 @@ class Tagged(Choice):
         return self._readable.get(data[0] if _is_pair(data) else "", self.members[-1])
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
+        # The last member is the codec of None if the union is optional. Otherwise it is that of a
+        # pair, which refuses a bare None.
         if data is None:
             return self.members[-1].lift(data, purpose)
 

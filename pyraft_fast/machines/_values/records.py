@@ -7,8 +7,8 @@ declare their fields and defaults differently. `list_fields` lists the fields of
 Only fields are stored. `checks_of` guards against the classes for which that is not enough, such as
 a dataclass whose author has forgotten an annotation.
 
-`tree` calls these functions once for each class, when it builds the codec. In the names of helpers
-here, a *slot* is a `RecordField`, and has nothing to do with `__slots__`.
+Most of these functions run when a class's codec is built. In the names of helpers here, a *slot* is
+a `RecordField`, and has nothing to do with `__slots__`.
 """
 
 from __future__ import annotations
@@ -215,7 +215,7 @@ def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordFi
     if is_required:
         return RecordField(name, name, True)
     make = factory or partial(copy.copy, default)
-    has_default = default is not msgspec.UNSET
+    has_default = default is not msgspec.UNSET  # a field that is UNSET stays out of the data
     is_built_in = (get_origin(factory) or factory) in (None, *CONSTANT_FACTORIES)
     return RecordField(
         name, name, False, lambda _: make(), has_default, not is_built_in, factory=factory

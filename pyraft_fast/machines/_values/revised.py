@@ -8,7 +8,10 @@ We read both, and write:
 
     the state                   our own; below level 9, `_legacy` uses the former codecs
     arguments and answers       the former if that loses nothing, since the peer may run 0.8
-    Redis clients and indexes   the former
+    answers in this process     our own
+    Redis clients and indexes   the former, or our own without the mark if pydantic cannot write it
+
+`object` is never marked; see `Object`.
 """
 
 from __future__ import annotations
@@ -152,7 +155,9 @@ class Revised(Custom):
             with suppress(TypeError):
                 # An argument leaves out a model's unset fields, so that they arrive as unset.
                 yield former.written(value, only_set=purpose.is_call)
-        if not self.records:  # pydantic reads bytes and infinity, though it cannot write them
+        # Our own data, without the mark, may pass for the former format. That helps with binary
+        # data and infinity, which pydantic can read but cannot write as JSON.
+        if not self.records:
             yield own
 
     def lift(self, data: Any, purpose: Purpose) -> Any:

@@ -97,7 +97,8 @@ class Traits:
         self.is_mutable = any(part.is_mutable for part in self.parts)
 
         # A program can change even frozen records with `object.__setattr__`, so a write must look
-        # for changes in them. Tuples cannot be changed, and we never do that to our own records.
+        # for changes in them. Named tuples are exempt, since that fails on them. So are the records
+        # of pyraft-fast itself, on which we never use it.
         self.allows_setattr = any(
             not issubclass(cls, tuple) and not cls.__module__.startswith("pyraft_fast.")
             for cls in self.classes
@@ -178,7 +179,9 @@ class Traits:
         # Answers may be written straight to msgpack, which always turns True into 1.
         self.packs_answers = bool(records) and not self.hides_bools
 
-        # The stored data can be shown to an operator as they are, without a pass of the codec.
+        # The stored data can be shown to an operator as they are, without a pass of the codec. A
+        # model has `is_foreign` too, but is stored field by field, so that flag does not count for
+        # records.
         self.is_shown_as_stored = not (
             any((part.is_foreign and part not in records) or _has_own_tags(part) for part in parts)
             or has_own_output

@@ -402,6 +402,7 @@ class TreeBuilder:
 
     def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         """The function that makes a record from its fields."""
+        # Release 0.8 runs a hook on copies of the fields, whereas we run it on the real ones.
         self.is_revised |= records.has_hook(cls)
         return hooks.rebuilder(cls)
 
@@ -482,6 +483,8 @@ class TreeBuilder:
     def _plain_field(self, hint: Any) -> tuple[Codec, stored.Stored | None]:
         """A field's codec, and the `Stored` with which the program may have renamed or added it."""
         rest, storage = stored.split(self.resolve(hint).hint)
+        # Without a `Stored`, pass the hint unresolved, so that `build` sees its quotes and the
+        # scope of its alias.
         return self.build(rest if storage else hint), storage
 
     def _pydantic_field(self, cls: Any, name: str, info: Any) -> tuple[Codec, stored.Stored | None]:
@@ -578,6 +581,7 @@ class TreeBuilder:
         An inner union is called "UnionType" before Python 3.14, and "Union" from then on. All nodes
         must store the same tag, so we use "Union", unless another alternative has that name.
         """
+        # Even with the same tags, release 0.8 may choose another alternative for a value.
         self.is_revised = True
         return names if UNION in names else [*map(respelled, names)]
 

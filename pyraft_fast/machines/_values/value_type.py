@@ -227,7 +227,11 @@ class ValueType:
         return word
 
     def is_prepared(self, word: Any) -> bool:
-        """Whether a word holds a final value, which needs neither validators nor defaults."""
+        """Whether a word holds a final value, which needs neither validators nor defaults.
+
+        A type that takes bytes has no prepared words, since a real argument could begin with
+        PREPARED.
+        """
         return type(word) is bytes and not self.traits.takes_bytes and word.startswith(PREPARED)
 
     def names_zone(self, word: Any) -> bool:
@@ -425,7 +429,11 @@ class ValueType:
         return data if type(data) is str else _refuse_nan(plain.to_json(data))
 
     def canonical(self, key: Any) -> str:
-        """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50")."""
+        """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50").
+
+        Items are stored under `name`, which keeps the program's spelling. A table's `Spellings`
+        uses the canonical name to find an item that is stored under another spelling.
+        """
         if self.traits.has_changing_text:  # pydantic writes it, so we cannot normalize it
             return self.name(key)
         if type(key) is int and self.kind is not int:  # 1 must get the name of 1.0 or Decimal(1)
@@ -437,7 +445,9 @@ class ValueType:
         """The key that is stored under a name."""
         if self.kind is int:
             return int(name)
-        # `name` writes bytes as a JSON string of base64, with its quotes.
+        # `name` writes bytes as a JSON string of base64, with its quotes. A type with
+        # `escapes_null` may have strings, which are stored unquoted, so there a quote is taken for
+        # part of the key.
         if self.traits.takes_bytes and name.startswith('"') and not self.escapes_null:
             return self.root.lift(plain.from_json(name), ARGUMENT)
         return self.read(unescape_null(name) if self.escapes_null else name, True)
@@ -448,7 +458,8 @@ class ValueType:
         """Check a value, and encode it for the state. Raises ValidationError or TypeError.
 
         `before` is the value as it was stored until now. If the value still encodes to those bytes,
-        it need not pass the checks. With `has_limits`, constraints are checked too.
+        a ValidationError is excused, unless the type is simple. With `has_limits`, constraints are
+        checked too.
         """
         return self.encoded(value, before, STORE_LIMITED if has_limits else STORE, ENCODE)
 
@@ -570,7 +581,8 @@ class ValueType:
     def completed(self, stored: Any, encoding: Purpose = ENCODE) -> Any:
         """Return a stored value with every field in it, so that it depends on no default.
 
-        Adding a default discards the unknown fields. `unknown_fields.rewritten` keeps them.
+        Adding a default discards the unknown fields, so this is for values that this release has
+        encoded. For those from the state, use `unknown_fields.rewritten`, which keeps such fields.
         """
         if not self.traits.has_defaults:
             return stored
