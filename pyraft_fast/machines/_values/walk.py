@@ -55,9 +55,10 @@ class Record(NamedTuple):
 
     def undeclared_at(self, paths: Container[str]) -> set[Any]:
         """The names of its unknown or extra fields that have one of these paths."""
-        # A model with `extra="allow"` has no unknown fields, since it holds them as extras. Inside
-        # a foreign type, its codec is a `ForeignRecord`, which lacks `has_extras`. That codec lists
-        # no fields, so it cannot use `undeclared_in`.
+        # A model with `extra="allow"` (`takes_any_field`) has no unknown fields, since it holds
+        # them as extras. So we ask for its undeclared ones. The test of `has_extras` excludes a
+        # `ForeignRecord`, the codec of a model inside a foreign type. That codec lists no fields,
+        # so all would seem undeclared.
         names = (
             self.codec.undeclared_in(self.data)
             if self.codec.takes_any_field and self.codec.has_extras
@@ -136,7 +137,8 @@ def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:
     elif isinstance(codec, Backlink):  # an alias inside itself
         yield Step("", "", codec.target.bare), data, value
     elif isinstance(codec, Revised):
-        is_generator = type(value) is type(iter([]))  # which must not be used up
+        # A `Generator` is decoded as a list iterator. We walk a copy, so as not to use it up.
+        is_generator = type(value) is type(iter([]))
         items: Any = copy(value) if is_generator else value
         yield steps_of(codec)[0], data[1] if is_marked(data) else data, items
     elif isinstance(codec, RecordCodec):

@@ -10,7 +10,13 @@ although the stored data do not, and that must not make us refuse a release. The
   the references in both types, and returns two trees without any.
 
 An *alternative* is a member of a union, or the only type if there is no union. Its *parts* are the
-types inside it. So `list[str] | None` is {"list": {"[]": {"str": {}}}, "None": {}}.
+types inside it. So `list[str] | None` is {"list": {"[]": {"str": {}}}, "None": {}}. A record's
+definition is like {"record": {".x": {"int": {}}, "#3": {}}}. A reference to it has just one part:
+{"record": {"=3": {}}}.
+
+The comparisons in `schema` and `evolution` call `aligned` once, and then `in_terms_of` at each path
+that they visit. So the translation is their job. `aligned` translates names only to pair up the
+alternatives that it must expand.
 """
 
 from __future__ import annotations
@@ -32,7 +38,11 @@ ENCLOSING: Final = re.compile(r"^enclosing record (\d+)")
 
 
 def in_terms_of(old: Type, new: Type) -> Type:
-    """A stored type with the names that this release, Python and msgspec give its alternatives."""
+    """Return `old` with its outermost alternatives named as they would be today.
+
+    Where `old` was recorded without its contents, we fill in those of `new`. The comparison then
+    finds no difference there, even if the program has changed them.
+    """
     found = {}
     for name, parts in old.items():
         kind, _, tag = name.partition(" ")
@@ -44,6 +54,8 @@ def in_terms_of(old: Type, new: Type) -> Type:
             found[name] = new[name]
         elif name == CUSTOM and not parts and new.keys() & {"True", "False"}:
             # msgspec 0.21 does not support a Literal with booleans, so it was recorded as custom.
+            # Its values are unknown, so we assume all that are declared now. We leave out None,
+            # which an optional type has as an alternative of its own.
             found |= {other: new[other] for other in new if other != "None"}
         elif (
             kind == "tuple"
@@ -62,9 +74,9 @@ def in_terms_of(old: Type, new: Type) -> Type:
 def aligned(old: Type, new: Type) -> tuple[Type, Type]:
     """Return both types as trees that can be compared part by part. The arguments stay unchanged.
 
-    We walk both in step. Each pair of records is expanded once, at its shortest path, and is empty
-    wherever else it occurs. So cycles end, and each difference is reported once.
-    If neither type has a "#3" or "=3", both are returned as they are, without translated names.
+    We walk both in step. Each pair of alternatives is expanded once, at the path with the fewest
+    characters, and is empty wherever else it occurs. So cycles end, and each difference is reported
+    once. Types without any "#3" or "=3" can be compared already, and are returned as they are.
     """
     old_graph, new_graph = Graph(old), Graph(new)
     if not (old_graph.has_numbers or new_graph.has_numbers):
@@ -77,8 +89,9 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
     pending = [(0, "", next(serials), *roots)]
     while pending:
         _, path, _, stored, declared = heapq.heappop(pending)
-        # Translate the names in place, since `stored` is already part of the result. An alternative
-        # that keeps its name keeps its own parts too.
+        # Translate the names in place, since `stored` is already part of the result. We need only
+        # the names to match. So a "custom" that keeps its name keeps its empty parts too, and the
+        # caller's `in_terms_of` fills them in later.
         renamed = in_terms_of(stored, declared)
         for name in stored.keys() - renamed.keys():
             del stored[name]

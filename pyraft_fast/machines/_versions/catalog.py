@@ -55,7 +55,8 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     # With False, the migration is from an old log, and each node runs the converters itself.
     is_computed: bool = False
 
-    # The checksums of this version's earlier schemas. Deploying one of those is a rollback.
+    # The checksums of this version's earlier schemas and labels. Deploying one of those is a
+    # rollback. A -1 is no checksum, but marks a state from level 2.
     former: list[int] = []
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
     drops: list[str] = []  # the paths in the `drops` of the recorded class

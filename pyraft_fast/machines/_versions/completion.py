@@ -51,7 +51,7 @@ def fills(release: Release, field: str, is_urgent: bool = False) -> Iterator[Pag
 
 
 def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
-    """Yield the completed items in pages. One may be empty, and the state may change between two.
+    """Yield the completed items in pages, which may be empty. Commands may run between pages.
 
     With `is_urgent`, we take only the items that hold up reads because they lack a generated
     default, and delete no field.

@@ -4,10 +4,13 @@
 records the class in charge and completes the values for it. All lasting progress is in the catalog,
 so a new leader carries on where the last one has stopped, or starts over.
 
-The machines of one release may call each other, so they switch together: each waits until all have
-rehearsed, then until all have sent their values ahead, and then until all have passed a last trial.
-A machine that refuses writes meanwhile needs no such trial, and skips the second wait. One whose
-`migrate` needs another's new version follows it, after a rehearsal of the whole release.
+The machines of one release may call each other, so they switch together. Each waits for the others
+at three phases: REHEARSED, CONVERTED and PREPARED. Before PREPARED, it makes a last *trial* of its
+switch, since writes may have changed its data. A machine that refuses writes meanwhile needs no
+trial, and goes from REHEARSED straight to PREPARED.
+
+If Shop's `migrate` calls the new version of Bank, the two cannot switch together. Bank's driver
+then rehearses the whole release in a child process, and switches first.
 
 The node calls `Registry.drive` again and again, which calls `start` on the leader and `stop` on
 other nodes. Jobs run in the serving thread, between commands. So they are generators, which yield
@@ -72,7 +75,7 @@ RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt t
 ITEMS_MAX: Final = 4000  # converted items that one log entry moves into place
 CHUNK_BYTES: Final = 128 * KIB  # of the new values in one log entry
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
-# How far a migration has come: its trial run has passed, its converted values have been sent ahead,
+# How far a migration has come: its rehearsal has passed, its converted values have been sent ahead,
 # or only the switch is left.
 REHEARSED, CONVERTED, PREPARED = 1, 2, 3
 
@@ -220,8 +223,10 @@ class MigrationDriver:
         usable = None if lineage.conflict else release
         shared = usable if usable is not None and self.is_shared(usable) else None
         if shared is not None:
+            # The rollout is over, so the next one may unblock the same fields again.
             self._unblocked.clear()
-        # A conversion that is still left here is from an old log, and `_legacy` finishes it.
+        # A conversion that is still left here is from an old log, and `_legacy` finishes it. At an
+        # old level that is the only possible job, so without a conversion we get None.
         if entry.converting or self._awaits_level():
             return self._finish_old_conversion(shared)
         job = self._due_during_rollout(usable, entry) if shared is None else self._due_for(shared)
@@ -309,8 +314,9 @@ class MigrationDriver:
         """Store a field's missing defaults and delete what it drops. Then record it as complete."""
         serial = self._lineage.entry.serial
         yield from self._fill(release, field)
-        # Each "fill" step raises the serial, so this says whether we have sent any values. The feed
-        # does not report those, so `filled` may have to make its readers start over.
+        # Each "fill" step raises the serial, so this says whether we have sent any values. If so,
+        # and the field has generated or first defaults, the step "filled" makes the feed's readers
+        # start over. The feed does not report those defaults, and readers cannot know them.
         has_changed = self._lineage.entry.serial != serial
         yield from self._submit(MIGRATE, *self._lineage.filled(release, field, has_changed))
 
@@ -322,8 +328,9 @@ class MigrationDriver:
         """
         pages = fills(release, field, is_urgent=True)
         what = f"the filling of {self._lineage.name}.{field}"
-        # If the program's code fails below, the field stays in this set. So we do not retry it
-        # during this rollout, and leave it to `_complete`.
+        # If the program's code fails below, or the guard declines to run it, the field stays in
+        # this set. So we do not retry it during this rollout, and leave it to `_complete`. We
+        # cannot use a child as `_fill` does, because `_join` gives up unless the class is shared.
         self._unblocked.add(field)
         try:
             # A page is a tuple. We get 0 at the end, and NotImplemented if the guard declines.
@@ -470,8 +477,8 @@ class MigrationDriver:
 
         backup = yield from self._back_up(release, is_small)
         others = (other._lineage for other in self._drivers() if other is not self)
-        # The new class may rely on these versions, so `Lineage` raises TryAgain if it calls a
-        # machine that is still behind. Version 1 is the minimum anyway.
+        # The new class may rely on these versions, so its calls to a machine that is still behind
+        # get TryAgain (`Lineage.admit_other`). Version 1 is the minimum anyway.
         needs = {other.name: other.newest.version for other in others if other.newest.version > 1}
         entry = CatalogEntry(**lineage.record(release), needs=needs, backup=backup)
 
@@ -487,10 +494,10 @@ class MigrationDriver:
     def _rehearse(self, release: Release, is_small: bool) -> Generator[float, None, bool]:
         """Try the migration, and return whether the changes of `migrate` fit into one log entry."""
         self.progress = f"rehearsing version {release.version}"
-        # It gets a `Migration` of its own, because one remembers the values that it has converted.
+        # A `Migration` remembers the values that it has converted, so the rehearsal gets its own.
         rehearse = Migration(self._lineage, release, self._executor).rehearse
         fits = NotImplemented
-        # If it has crashed a process before, the catalog says so, even after a restart.
+        # ENDED_EARLY says that an earlier child died, so the same code could crash this node.
         if is_small and not self._lineage.entry.has(Problem.ENDED_EARLY):
             fits = self._guarded(release, rehearse)
         if fits is NotImplemented:
@@ -503,9 +510,10 @@ class MigrationDriver:
         name = f"before-{self._lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
         # We normally wait until the backup is on disk. The exception is a small machine in a
-        # cluster of one node. Such a node accepts the new class's writes as soon as the migration
-        # is due, and counts on the switch to precede them in the log. The snapshot still has the
-        # old data, but a crash may lose it (docs/edge-cases.md).
+        # cluster of one node. With no peers to wait for, that node expects to switch at once, and
+        # accepts the new class's writes while `Registry.is_due`. Waiting would let them get ahead
+        # of the switch. The snapshot's child is forked first, so it has the old data, but a crash
+        # may lose its file (docs/edge-cases.md). If that fork is delayed, `_save` waits anyway.
         yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
         return f"{path} on node {nid}"
 
@@ -529,7 +537,7 @@ class MigrationDriver:
                 self._guarded(release, partial(migration.try_switch, is_small))
             yield from self._await_others(PREPARED, convert)
 
-            # `Registry.compute_switch` finds it there when the pipeline reaches our step.
+            # When the pipeline reaches our step, `Registry.compute_switch` runs this migration.
             lineage.migration = migration
             stack.callback(setattr, lineage, "migration", None)
             yield from self._switch(release, COMPUTED_STEP, *migration.switch_step(entry, is_small))
@@ -555,8 +563,8 @@ class MigrationDriver:
                 yield from self._submit(MIGRATE, "load", store_name, items)
 
         yield from self._await_others(PREPARED, leases.extend_if_due)
-        # In old logs, the last argument changes the cluster's agreement on which version of each
-        # command runs. We leave that agreement as it is.
+        # Besides its level, the cluster agrees on a version for each command. The last argument
+        # lists changes to those versions, which only old logs have.
         yield from self._switch(migration.release, MIGRATE, "replace", entry.encode(), {})
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:

@@ -112,6 +112,7 @@ class Evolution:
         for name in filter(new.__contains__, old):
             if name.startswith("record"):
                 self._compare_record(where, old[name], new[name])
+            # The parts themselves differ, as when a tuple has another length.
             elif old[name].keys() != new[name].keys():
                 self.losses += differences(where, {name: old[name]}, new)
             else:
@@ -174,6 +175,7 @@ class Evolution:
         is none, or if the heir is in `earlier`: `bring_back` must still check its old data.
         """
         path = where + part
+        # `drops` says that the data are unwanted, so we need not ask about a rename.
         heirs = [] if path in self._dropped else self._heirs(where, part, old, came)
         # An heir that is in `earlier` is a field that comes back, as in a rollback.
         unseen = [other for other in heirs if where + other not in self._earlier]

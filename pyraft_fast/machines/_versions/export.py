@@ -32,8 +32,9 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
         plan.store_name(name): converter for name, converter in migration.conversions.items()
     }
 
-    # A converter may move a table to another field, which swaps their stores. This maps the name
-    # of each such store to the one that has its old items.
+    # A converter may move a table, as from `users` to `members`. The plan lists that as a swap with
+    # the empty store of `members`. `sources` says where each store gets its next items:
+    # "shop.members" from "shop.users", and "shop.users" from "shop.members", which empties it.
     sources: dict[str, str] = {}
     for first, other in plan.renames:
         sources[first], sources[other] = sources.get(other, other), sources.get(first, first)
@@ -56,15 +57,16 @@ def _items_after(old: Store, converter: Converter | None, change: StoreChange) -
     They have the order that a small migration would give them. As in a dict, an item keeps its
     place unless it was removed, and new items come last.
     """
-    # In `changed`, None means deleted. `removed` also has the items that were deleted and set
-    # again. A changed item has only the deadline that `deadlines` lists. Others keep their old one,
-    # unless it lists a new one.
+    # `changed` has the final value of each item that `migrate` has written, or None if it is gone.
+    # `removed` names all items that were deleted at some point, even if they were set again.
     changed, removed, deadlines = change.items, change.removed, change.deadlines
     for name, stored in old.data.pairs():
         if name not in changed:
             value = stored if converter is None else converter.current(name, stored)
+            # `migrate` may have changed only the deadline.
             yield name, value, deadlines.get(name, old.deadlines.get(name))
         elif name not in removed and changed[name] is not None:
+            # If a changed item keeps its old deadline, `deadlines` lists that too.
             yield name, changed[name], deadlines.get(name)
 
     for name, stored in changed.items():

@@ -68,11 +68,13 @@ class FirstDefaults:
 
     def completed(self, form: ValueType, stored: Any) -> Any:
         """Return a stored value in which missing fields have the defaults given to `add`."""
-        # Only records have defaults, and they are stored as msgpack bytes.
+        # Only records have defaults. `form.classes` lists the record classes in the type, and a
+        # value that contains a record is stored as msgpack bytes.
         if not form.classes or type(stored) is not bytes:
             return stored
         data, is_changed = decode(stored), False
-        with suppress(ValidationError):  # the command that decodes it reports that
+        # An unreadable value stays as it is. A command that fetches it will report the error.
+        with suppress(ValidationError):
             # Each `record.data` is a part of `data`, which `_complete` changes in place.
             # `record.value` is the decoded object, which has the class's present defaults.
             for record in [*records_in(form.codec, data, form.fetch(stored))]:

@@ -1,7 +1,7 @@
 """Runs a function on a copy of the node's memory, in a child process.
 
 A large migration would keep the node from serving, and the program's code may crash. A forked child
-sees the state of one moment, and can harm nothing in the node.
+sees the state of one moment, and cannot change the node's memory.
 
 The child writes to a temporary file, which the parent reads once the child has exited. Each record
 is a length and a pair (kind, value). The kind is "value" or "log", and finally "end" or "error". A

@@ -71,7 +71,8 @@ class FrozenLeases:
     def catch_up(self, store_name: str, items: list[Any]) -> None:
         """Add the extensions since the fork to a page from the child, in place.
 
-        `items` is a flat list of (name, value, deadline).
+        `items` is a flat list of (name, value, deadline). Once the page is loaded, it gets further
+        extensions from the step "extend", which covers spare stores too.
         """
         if store_name in self._store_names:
             items[2::3] = [

@@ -551,6 +551,7 @@ class Lineage:
     def next(self) -> Release | None:
         """The class that the next migration leads to."""
         version = self.version
+        # `releases` is in ascending order, so this is the lowest version above the stored one.
         return next(
             (release for release in self.releases.values() if 0 < version < release.version), None
         )
@@ -655,7 +656,7 @@ class Lineage:
         A `version` is refused here only if the state has passed it. `admit` makes the full check.
         """
         active = self.active
-        # `conflict` dates from the last `examine`. `active` differs from `version` only if the
+        # `conflict` dates from the last `examine`. `active` differs from `self.version` only if the
         # machine now has no state, and then there is nothing to misread.
         if self.conflict and (active == self.version or active not in self.releases):
             return TryAgain(f"'{name}' was not executed: {self.conflict}")

@@ -211,7 +211,8 @@ class Plan:
 
     def _check_drops(self) -> None:
         """Refuse a `drops` that would delete nothing, or far more than its author seems to mean."""
-        # With `subject` stored as "title", drops=["subject"] would match no data.
+        # With `subject` stored as "title", drops=["subject"] would match no data. We allow it if
+        # the state also has a field whose stored name is "subject".
         for stored, attribute in self.release.shape.stated.items():
             if (
                 attribute in self.drops

@@ -67,6 +67,7 @@ def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
         if (earlier.machine_version or 1) >= version:
             raise ConfigError(f"{kind.__name__} needs a higher version than {earlier.__name__}")
         classes.update(classes_of(earlier))
+    # For the same version, a class that is named directly wins over one from further back.
     classes.update((cls.machine_version or 1, cls) for cls in (*kind.machine_earlier, kind))
 
     # A base class that `earlier` skips joins the chain if its converters are needed.
@@ -135,7 +136,7 @@ class Release:
         return self.tables.get(field, self.machine._fields)
 
     def awaits_defaults(self) -> bool:
-        """Whether a value still lacks a generated default. If so, we ask for it to be stored."""
+        """Whether reads must wait for a generated default. If so, we ask for it to be stored."""
         for field in self.with_generated:
             if self._lacks_generated(field):
                 try:

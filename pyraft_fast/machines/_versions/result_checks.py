@@ -36,6 +36,7 @@ def check_losses(plan: Plan) -> None:
         for loss in plan.release.losses(name, plan.stored):
             # The loss is harmless if `migrate` has replaced or removed every unexpired value.
             if TABLE in stored:
+                # If the new class has no such table, `migrate` cannot have reached its items.
                 table = plan.release.tables.get(name)
                 is_replaced = table is not None and all(
                     _is_replaced(table, key) for key in table.store.live_keys()

@@ -24,8 +24,8 @@ the tree with that spelling, and with `is_outermost`, which is False where a rec
 `Scalar` is a leaf, whose `infos` have msgspec's description of each alternative. CUSTOM names a
 class whose structure we cannot see.
 
-Before a comparison, `aligned` resolves references, and `in_terms_of` translates the names that
-another release of pyraft-fast or Python has given to the same alternatives.
+Before a comparison, `aligned` resolves references. At each path, `in_terms_of` then translates the
+names that another release of pyraft-fast or Python has given to the same alternatives.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ from pyraft_fast.machines._versions.alignment import OPTIONAL as OPTIONAL
 from pyraft_fast.machines._versions.alignment import Type as Type
 
 Schema = dict[str, Type]  # by field of the machine
-# What the names in a program stand for in the data, by path and name: {"[].state": {"PAID": "2"}}.
+# The stored data for each name in a program, by path and name: {"[].state": {"PAID": "2"}}.
 Labels = dict[str, dict[str, str]]
 # The label that lists the fields of a record which is used as a key, in their order.
 KEY_FIELDS: Final = "the list of fields"
@@ -90,7 +90,8 @@ def stored_type(form: ValueType, is_former: bool = False) -> Type:
     """The type of a whole value.
 
     An `int` is stored as it is (`is_simple`), but as msgpack if a NewType, alias or type variable
-    stands for it. The second kind gets another name, so that a change between them is a loss.
+    stands for it. The second kind gets another name, so that the strict `losses` reports a change
+    between them. `Evolution` allows that change, except for `bytes`.
     """
     found = describe(form.codec, is_former)
     is_wrapped = is_bare(found) and not form.is_simple
