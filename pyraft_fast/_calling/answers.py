@@ -24,7 +24,8 @@ def decode_answer(reply: object, has_details: bool = True) -> Any:
     """Return the value or the error in a write's reply. A reply that is not encoded stays as it is.
 
     The first attempt gets the exception itself. A retry gets a `ReplyError`, which describes the
-    exception in full if `has_details` is set and the node still remembers it.
+    exception in full if `has_details` is set and the node still remembers it. Pass False for a
+    client that has not asked for detailed errors.
     """
     if type(reply) is PackedAnswer:
         return unpack_plain(reply.data)

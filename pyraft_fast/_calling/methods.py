@@ -184,8 +184,8 @@ class _BlockingProxy(Proxy):
 
         def wait(*args: Any, **kwargs: Any) -> Any:
             if may_block:
-                # Register the wait, so that a leader task can be interrupted in it when its node
-                # loses the leadership.
+                # This thread may run a *leader task*, which must stop when its node loses the
+                # leadership. We register the wait, so that the node can then interrupt it.
                 return blocked_threads.wait_for(call(*args, **kwargs))
             return call(*args, **kwargs).get(None)
 
@@ -200,7 +200,8 @@ class OrderedSender:
     """Sends each call when the one before it is answered. Any thread may use it.
 
     If a call fails with Unavailable, the calls that are queued behind it are not executed, since
-    they may depend on it, or overtake it. A command's own error does not affect them.
+    they may depend on it. After Uncertain, the failed call could even take effect after them. A
+    command's own error does not affect them.
     """
 
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:

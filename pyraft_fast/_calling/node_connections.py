@@ -62,7 +62,8 @@ from pyraft_fast.protocol import _objects as objects
 from pyraft_fast.protocol._plain import pack_plain
 
 READ_BYTES: Final = 64 * 1024
-# With this many connections, the pool stops growing, and further threads use the shared one.
+# Once a worker has this many connections of any kind, the pool stops growing. A thread that finds
+# the pool empty then uses the shared connection.
 POOLED_MAX: Final = 64
 # How often a waiting thread checks whether another one has read its answer.
 POLL_SECONDS: Final = 0.05

@@ -208,7 +208,8 @@ class Operation:
         if self._is_in_doubt and not self.kind.may_repeat:
             return error
 
-        # The probe has found no answer, so go back to sending the real write.
+        # The probe has found no answer, so go back to sending the real write. That is safe even
+        # after Forgotten: the write keeps its number, which the cluster never runs twice.
         if was_probe and type(error) in NOT_STORED:
             self._is_probe_due = False
             return self._next_attempt(now, has_no_node)

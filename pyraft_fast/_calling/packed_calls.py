@@ -1,7 +1,7 @@
 """The node's side of a Python client's calls to machines.
 
 The arguments of a Redis command are strings, but a machine's method takes numbers, lists and
-records. So our client packs them with msgpack, which keeps their types.
+dataclasses. So our client packs them with msgpack, which keeps their types.
 
 After `CLIENT SETINFO CALLS PACKED`, a command is the name of a machine's command and one msgpack
 string with its arguments, optionally inside RAFT.ONCE and followed by an OpenTelemetry
@@ -68,7 +68,7 @@ def unpack_call(words: list[str], find: Callable[[str], FoundCommand | None]) ->
 
     try:
         # The RESP parser has made text of the word, and `raw` restores its bytes. Decode only the
-        # outer list (depth 1). Lists and records in it become `PackedArgument`s, whose bytes can go
+        # outer list (depth 1). Lists and dicts in it become `PackedArgument`s, whose bytes can go
         # into the log as they are.
         arguments = unpack_words(raw(packed), 1)
     except (TypeError, ValueError, RecursionError) as error:

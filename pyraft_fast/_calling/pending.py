@@ -122,7 +122,8 @@ class PendingCall(Future):
         """Tell the caller that its time is up.
 
         Only a queued call ends here. Any other keeps its session and its place until its attempt
-        returns or its retry is due, because a session must not have two writes in flight.
+        returns or its retry is due. The cluster remembers only the latest number of a session, so
+        we do not lend the session to another write while this attempt may still be answered.
         """
         self._is_late = True
         operation, queue = self.operation, self.queue

@@ -246,9 +246,10 @@ class ProgramSender(Sender):
                 return engine.submit(words)
             return engine.submit_read(words, level, method.waits)
 
-        # The engine refuses a write from the handler of a read or a write: the latter may run on
-        # every node and in every replay, and would send it each time. It recognizes a handler by
-        # its thread, so an attempt from the timer thread would get through. So we submit directly.
+        # The engine refuses a write that the handler of a read or a write sends. A write's handler
+        # may run on every node and in every replay, and would send it each time. The engine
+        # recognizes a handler by its thread, so an attempt from the timer thread would escape the
+        # check. We therefore submit from this thread.
         if method.is_write and engine.in_handler():
             return engine.submit(words)
 

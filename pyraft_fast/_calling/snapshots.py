@@ -216,7 +216,8 @@ def _reading(machine: M) -> Iterator[M]:
     transaction = machine._work
     transaction.is_snapshot = True  # or it would keep the decoded values until the block ends
 
-    # The two flags say that it may neither write nor wait.
+    # The flags are `is_write` and `may_wait`. The second would record all that is read, in order to
+    # wake a blocked command, but this copy never changes.
     transaction.begin(f"a snapshot of {machine.machine_name}", False, False)
     try:
         yield machine

@@ -51,7 +51,11 @@ def write_call(call: Words) -> list[Any]:
 
 
 def read_call(words: list[Any]) -> MachineCall:
-    """Reverse `write_call`, and mark the call as REMOTE: made by another process."""
+    """Reverse `write_call`, and mark the call as REMOTE.
+
+    That tells the node that the caller is in another process. It cannot take the very objects that
+    a read returns, and may send the call again even if that has crashed the node.
+    """
     head = words[0]
     if type(head) is Traced:
         return machine_call([head.name, *words[1:]], REMOTE, checked_trace(head.traceparent))
@@ -59,7 +63,7 @@ def read_call(words: list[Any]) -> MachineCall:
 
 
 def unpack_requests(frame: bytearray) -> Any:
-    """Decode a worker's frame, but leave lists and records among a call's arguments packed.
+    """Decode a worker's frame, but leave lists and dicts among a call's arguments packed.
 
     The Raft log takes their bytes as they are. They lie at depth 3: frame, message, WORDS.
     """
@@ -72,7 +76,7 @@ def answer_message(number: int, answer: PackedAnswer) -> bytes:
 
 
 def frame_of(messages: list[bytes]) -> bytes:
-    """Join messages that `pack_plain` has encoded."""
+    """Build a frame from messages that are each encoded as msgpack already."""
     body = b"".join(messages)
 
     # The length counts everything after itself, including the 5 bytes of the array's head.

@@ -102,10 +102,11 @@ def take_census(
             if node is not None:
                 census[address] = node
 
-            # We can stop once more than half of the addresses agree on a cluster, `leading`:
+            # We may stop early if more than half of the addresses agree on a cluster, `leading`:
             #
             # - A new client takes that cluster.
-            # - Any other waits on if it is a foreign one, since its own may yet turn out to serve.
+            # - Any other client keeps waiting if `leading` is a foreign cluster, since its own may
+            #   yet turn out to serve.
             # - If it is the client's own, a given address must have confirmed it. A client follows
             #   a restored cluster if all given addresses that answer lead there, however many
             #   learned ones do not.

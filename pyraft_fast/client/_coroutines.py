@@ -17,8 +17,10 @@ attempt must end in one of these methods of its call, or the call's session is n
 - `finish` gives the caller an answer or a final error.
 - `failed` either finishes the call, or schedules another `send`. With `is_lost`, the request was
   sent and got no reply, so it may have run.
-- `may_send`, which is asked just before sending, finishes a call that has timed out or was
-  cancelled, and then returns False.
+
+Two checks come just before sending. `call.may_send` returns False if the call has timed out or was
+cancelled, and has then called `finish` itself. `operation.enter` raises Uncertain if the client has
+changed clusters since an attempt that may have run, because the new cluster could run it again.
 
 In this module, a variable named `call` is the future of any command, not only of a machine's.
 """
@@ -152,7 +154,11 @@ class Attempt:
         self._is_packed = is_packed
 
     def done(self) -> bool:
-        """Return False: even a call that has timed out needs the reply, to free its session."""
+        """Return False, since a connection drops the reply for a future that is done.
+
+        Even a call that has timed out needs its reply. A session carries one write at a time, so
+        the call keeps its session, and its place among those in flight, until the attempt ends.
+        """
         return False
 
     def set_result(self, reply: Any, /) -> None:
@@ -185,6 +191,9 @@ class BlockingAttempt:
 
     def interest_changed(self, call: PendingCall) -> None:
         """Cancel the task if the caller has given up the call. Any thread may call this."""
+        # Unlike a worker's connection, this one does not pass on a pause. So after a thread's `get`
+        # has timed out, the command can still take an item, which the next `get` returns. A
+        # cancelled `await` abandons the call.
         if call.is_abandoned:
             with contextlib.suppress(RuntimeError):  # a closed loop runs no calls
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
@@ -222,7 +231,7 @@ class ClusterSender(Sender):
         return call
 
     def send(self, call: Any) -> None:
-        """Start one attempt, which will end in the call's `finish`, `failed` or `may_send`."""
+        """Start one attempt, which will end in the call's `finish` or `failed`."""
         operation: ClusterOperation = call.operation
         if self._is_closed:
             call.finish(operation.closed())
@@ -241,7 +250,9 @@ class ClusterSender(Sender):
         elif (connection := self._usable_connection(key)) is not None:
             self._send_on(connection, call)
 
-            # Now and then, we repeat the handshake, so that we learn of new members.
+            # Now and then, we repeat the handshake with this member, to learn of new members. If
+            # its address is a learned one, we also check a given one, which may by now lead to a
+            # restored cluster.
             for address in group.claim_refresh(connection.member, time.monotonic()):
                 self._refresh(group, address)
         else:
@@ -279,12 +290,12 @@ class ClusterSender(Sender):
             frame = call.operation.frame(time.monotonic(), connection.is_packed)
             connection.send(frame, Attempt(call, connection.is_packed))
 
-            # An earlier attempt of this read has timed out. The read itself may take longer than
-            # `silence`, so the connection must not give up on the node before the command's
-            # timeout.
+            # `is_slow` marks a read whose earlier attempt got no reply within `silence`. The read
+            # may simply take that long, so this attempt gets all that is left of the command's
+            # `timeout`.
             if call.operation.is_slow:
                 connection.allow_silence(call.operation.left(time.monotonic()))
-        except Uncertain as error:  # from `enter`: it may have run in another cluster already
+        except Uncertain as error:  # from `enter`; final, whereas `failed` would retry it
             call.finish(error)
         except (OSError, RaftException, TypeError) as error:
             call.failed(error)
@@ -300,8 +311,8 @@ class ClusterSender(Sender):
     async def _attempt_blocking(self, call: ClientCall, key: PoolKey) -> None:
         """Make one attempt of a blocking command, with health checks while the node is silent.
 
-        Errors that are not caught here, such as Uncertain from `enter`, are final: `_spawn` gives
-        them to the caller.
+        Errors that are not caught here are final: `_spawn` gives them to the caller. So unlike
+        `_send_on`, we need not catch Uncertain from `enter`, or TypeError for an unusable argument.
         """
         operation = call.operation
         silence = self._client.silence
@@ -329,7 +340,9 @@ class ClusterSender(Sender):
             reply = answer.result()
         except OSError as error:
             attempt.set_exception(error)
-        except CommandError as error:  # it cannot be encoded for this node
+        except CommandError as error:
+            # `frame` has refused the command. It is too large, or the node takes no packed calls
+            # and an argument would not survive as text.
             call.failed(error)
         else:
             attempt.set_result(reply)
@@ -349,6 +362,8 @@ class ClusterSender(Sender):
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
         # The remaining calls are queued or between two attempts, so no connection will fail them.
+        # `set` only answers the caller. That is enough, since a closed client needs no sessions
+        # back.
         for call in list(self.calls):
             call.set(call.operation.closed())  # type: ignore[attr-defined]
         await asyncio.sleep(0)  # let the sockets close: the loop may stop right after this
@@ -407,6 +422,8 @@ class ClusterSender(Sender):
             connection.cluster = group.recognize(member, replies)
             if connection.cluster is None:
                 connection.cluster = await asyncio.to_thread(investigate, group, member, replies)
+
+            # The result says whether the node has agreed to packed calls on this connection.
             if group.finish_handshake(replies, sent, received):
                 connection.expect_packed()
         except BaseException:

@@ -156,6 +156,8 @@ class ClusterState:
         group: int | None = None,
     ) -> None:
         parsed = read_members(members, tls)
+        # A URL's user, and its database unless that is 0, override the arguments. For the password,
+        # the argument wins.
         user = parsed.user or user
         password = parsed.password if password is None else password
         database = parsed.database or database

@@ -80,7 +80,8 @@ class Limits(Machine):
 
         window = self._find_window(name, seconds, limit)
         if window is None:
-            if amount > limit:  # it will never fit, so there is no time to retry after
+            # Such an amount never fits, so we open no window, and name no time for a retry.
+            if amount > limit:
                 return Use(False, limit, None)
             window = self._open_window(name, seconds, limit)
 
@@ -158,7 +159,9 @@ class Limits(Machine):
         if left is None or seconds is None or window.seconds is None:
             return left == seconds  # a quota matches only a quota
         if window == UNKNOWN_WINDOW:
-            return left <= seconds + SAME_END_SECONDS  # it may have been opened with this length
+            # We assume that it was opened with `seconds`, unless it has too much time left for
+            # that.
+            return left <= seconds + SAME_END_SECONDS
 
         # A short window gets less tolerance, or limits for 1 and for 2 seconds would be merged.
         tolerance = min(SAME_END_SECONDS, window.seconds / 10)

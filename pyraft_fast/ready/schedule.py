@@ -197,6 +197,8 @@ class Schedule(Machine):
     def done(self, name: str, due: datetime, owner: str = "") -> bool:
         """Completes a run and schedules the next; false if it is completed or another owner's."""
         run = self.runs.get(name)
+        # The answer is also False if the run was cancelled or replaced, or never existed. A worker
+        # that calls `done` first, so that the work never happens twice, must start only after True.
         if run is None or run.due != due:
             return False
 
@@ -268,10 +270,13 @@ class Schedule(Machine):
 
         This may add microseconds to `run.due`, to tell it from a run that a worker still has.
         """
-        # Avoid the time of the run that we replace, if that is due and so may be with a worker.
-        # This rule needs no recorded claim, and also holds at levels without `withdrawn_runs`. The
-        # old run may itself have been shifted, so we go past it if it is up to a millisecond later
-        # than ours. `done` and `_move_run` pass the stored run, so `is_other` is false.
+        # If the run that we replace is due, a worker may have it, so the new run needs another
+        # time. The old run may itself have been shifted: if it is due at 09:00:00.000001, a new one
+        # for 09:00 gets 09:00:00.000002. Unlike the loop below, this works without a recorded
+        # claim.
+        #
+        # A run with the same period and body needs no such shift. `at` has already returned if the
+        # times are that close, and `done` and `_move_run` pass the stored run itself.
         known = self.runs.get(run.name)
         is_other = known is not None and (known.every, known.body) != (run.every, run.body)
         if known and is_other and self._work.store.level >= rules.REPLACED_RUNS:
@@ -305,6 +310,8 @@ class Schedule(Machine):
         if (is_named or is_naive) and self._work.store.level >= rules.ZONED_SCHEDULES:
             exact = run.due.astimezone(timezone.utc)
             # The comparison is unequal for a time in such an hour, and for any time without a zone.
+            # The zone is never restored. So once a daily job at 02:30 in Berlin meets that hour, it
+            # stays in UTC, and its local time shifts with the seasons.
             if (run.every or 0) % DAY_SECONDS or exact != run.due:
                 run.due = exact
 
@@ -347,11 +354,12 @@ class Schedule(Machine):
         if self._work.store.level < rules.VACATED_SLOTS or name not in self.asleep:
             return
         part = self.asleep[name]
-
-        # A job that fell asleep at an earlier level has its slot recorded in place of its part. If
-        # we miss its name here, `_wake` will skip the stale entry.
         if part not in self.slots:
             return
+
+        # A job that fell asleep below VACATED_SLOTS has its slot recorded in place of its part. If
+        # its name is in a later part, the filter below misses it, and `_wake` skips the stale
+        # entry.
         self.slots[part] = [other for other in self.slots[part] if other != name]
         if self.slots[part]:
             return
@@ -372,6 +380,7 @@ class Schedule(Machine):
         now = math.floor(self.now.timestamp() * SLOTS)
         slots: Iterable[int] = range(self.passed + 1, now + 1)
         if now - self.passed > len(self.slots):  # fewer keys are stored than slots have passed
+            # This finds only first parts, since the keys of later ones are far above `now`.
             slots = sorted(slot for slot in self.slots if slot <= now)
 
         for slot in slots:

@@ -95,6 +95,7 @@ class MigrationSteps:
         )
 
         if lineage is not None:
+            # The leader's driver reads `last_step` to check that its own step was the one applied.
             lineage.last_step = [step, *arguments]
             lineage.follow_catalog()
         if self._commands is not None:
@@ -167,7 +168,9 @@ class MigrationSteps:
         """Record that a field has all its defaults, and that the paths in `dropped` are deleted.
 
         `fill` does not report to the feed. So with `has_generated`, the feed's readers start over.
-        That flag says that generated or first defaults were stored, which readers cannot know.
+        That flag says that the stored defaults may differ from those that a reader has filled in:
+        they were generated, or are *first defaults*. If one release adds `vat = 19` to a record and
+        the next changes it to 7, items that still lack the field get the first default, 19.
         """
         if has_generated and self._transaction.feed is not None:
             self._transaction.feed.replaced()
@@ -207,7 +210,8 @@ class MigrationSteps:
         # The order matters. These changes name the stores as they are after the swaps. They also
         # delete the spare value of each item that `migrate` has written, which would hide it.
         store_changes()
-        # Dropped tables become empty at once, and `discard` frees their items later.
+        # In this step, `entry.spare` lists the dropped tables. The swap empties them at once, and
+        # `discard` frees their items later.
         for store_name in entry.spare:
             swap(self._databases, store_name, store_name + SPARE)
 
