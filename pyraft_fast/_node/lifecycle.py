@@ -224,6 +224,7 @@ class Lifecycle(DataView):
         cancel_reminder()
         if self.shutdown_flag:
             self._stopped.wait()  # the previous shutdown is still in progress
+        # With `remote` set, we are a client of a shared node, or a start is postponed already.
         if self.engine.running or self.engine.remote is not None:
             return
 

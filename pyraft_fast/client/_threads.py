@@ -199,7 +199,11 @@ class Client(BaseClient):
             operation.end()  # frees a write's session for the next write
 
     def _attempt(self, operation: ClusterOperation) -> tuple[Any, bool]:
-        """Make one attempt. Returns its answer or error, and whether its connection was lost."""
+        """Make one attempt. Returns its answer or error, and whether its connection was lost.
+
+        "Lost" tells the operation that the command may have run. A failure to connect does not
+        count, since the command was not sent.
+        """
         try:
             group = operation.route()
         except RaftException as error:
@@ -326,7 +330,10 @@ class Client(BaseClient):
         connection.close()
 
     def _reset_after_fork(self) -> None:
-        """After a fork, close our copies of the parent's sockets. They stay open in the parent."""
+        """After a fork, close our copies of the parent's sockets. They stay open in the parent.
+
+        Sessions need no reset here, because their pool drops those of another process.
+        """
         for connection in self._connections:
             connection.close()
         self._connections, self._idle = set(), defaultdict(list)

@@ -167,7 +167,8 @@ class Engine:
         self.on_event: Callable[[], None] | None = None  # called when the role may have changed
         self._callbacks = Callbacks(host)
         self._service: NodeService | None = None
-        # The last service that has caught up and built its machines' indexes.
+        # The last service that has caught up and built its machines' indexes. `catch_up` waits for
+        # indexes only until this is the running service, and so only once for each start.
         self._indexed: NodeService | None = None
         self._listeners: list[socket.socket] = []
         self._lock_fd = -1
@@ -241,7 +242,7 @@ class Engine:
 
     @property
     def members(self) -> Members:
-        """The membership as of the last applied entry."""
+        """The membership as of the last entry applied in this process, even if `remote` is set."""
         service = self._service
         return service.shard.applier.members if service is not None else NOBODY
 
@@ -478,7 +479,7 @@ class Engine:
         # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
         asyncio.set_event_loop(loop)
-        run_greenlets(loop)
+        run_greenlets(loop)  # under gevent, lets this thread's greenlets run now and then
         self._ident = threading.get_ident()
         # From now on only this thread may change the data, and not from the program's own
         # callbacks.
@@ -610,6 +611,7 @@ class Engine:
 
         if level is None:
             return self.submit(words)
+        # Here, `direct` only shows that this process has started a service of its own.
         if direct is not None and not may_wait and self.elsewhere() is None:
             return self.submit_here(words, 0, level)
 
@@ -811,7 +813,8 @@ class Engine:
             # The data are current now, or `reading` has an error. But the program's first calls
             # could still fail: a handler is refused until the nodes have agreed on its version
             # (`is_settling`), and some reads need the machines' indexes, which are built in the
-            # background. `indexing` describes that work, and is empty when it is done.
+            # background. `indexing` describes that work, and is empty when it is done. A member
+            # that is down may keep `is_settling` true, so that counts only shortly after the start.
             indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
             if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling():
@@ -821,6 +824,7 @@ class Engine:
             else:
                 if not isinstance(reading.value, BaseException):
                     self._indexed = service
+                # A node that is stopping, removed or loading is not ready, whatever the read says.
                 future.set(service.front.gate.unavailable() or reading.value)
 
         def read(service: NodeService) -> None:
@@ -924,6 +928,7 @@ class Engine:
         future = Future(("backup",))
 
         def read(service: NodeService) -> None:
+            # If the disk or consensus hangs, an unfinished backup fails with this reason.
             why_stuck = service.readiness.why_stuck_for(STUCK_SECONDS_MAX)
             service.saving.backups.read(future, name, offset, why_stuck)
 

@@ -11,7 +11,7 @@ From a client:
     waiting                         it was not admitted, and needs the node now
     superseded                      it has an older release than the node; see `succession`
     catch_up ID                     answer once the node has every acknowledged write
-    sync ID                         answer once the client's mirror has them too
+    sync ID                         answer once the client's mirror is as fresh as a read
     goodbye                         it is stopping, and waits for a dedicated owner to hang up
     resign                          stop the node, and never take it over again
 

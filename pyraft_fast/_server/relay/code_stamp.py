@@ -111,7 +111,8 @@ class LoadedFiles:
 
     These are the modules that it runs, and the files that it reads. Missing files count too if the
     program's import looks for them, even with a pattern such as `settings/*.py`, because the next
-    release may add them. Files that the process also writes, such as logs and caches, do not count.
+    release may add them. Logs and caches must not count, so we ignore a file that the import
+    writes, or that is first read and then written after the import.
 
     Create it in the thread that will import the program, and clear `importing_thread` afterwards.
     The hook runs in any thread, so the methods iterate over copies of the records.
@@ -208,6 +209,7 @@ class LoadedFiles:
             if path in self._later_versions:
                 self._later_versions[path] = None
         elif path not in self._later_versions and len(self._later_versions) < LATER_FILES_MAX:
+            # Another thread may have recorded the file since our test, and its record must stay.
             self._later_versions.setdefault(path, _version_of(path))
 
     def _on_scan(self, folder: object) -> None:

@@ -70,7 +70,9 @@ class Request(NamedTuple):
     nid: str
     server_pid: int
     worker_pid: int
-    is_takeover: bool = True  # another process of this server has run the node before
+    # Another process of this server has run the node before. A worker sets this when it launches a
+    # process, and a successor keeps the default.
+    is_takeover: bool = True
     worker_variables: Sequence[str] = ()  # environment variables that differ from worker to worker
 
     @classmethod

@@ -216,6 +216,7 @@ class DedicatedProcess:
         If it is not among them, take the one made last.
         """
         nodes = [node for node in importing.imported_nodes if self._is_wanted(node)]
+        # The caller has tested `_node` too, but `load_node` may have called `start` since then.
         if self._node is None and nodes:
             position = nodes.index(named) if named in nodes else -1
             nodes[position].start()

@@ -3,14 +3,15 @@
     serving thread           relay loop                       client
     Journal ── changes ────► a Subscriber for each mirror ──► Mirror
 
-A store's `title` or `number` is its name. The *catalog* is the store MACHINES, with the machines'
-versions. A *lineage* has all versions of one machine's class, and its catalog `entry`. A
-*migration* converts the data to the next version. A copy consists of these messages:
+The *catalog* is the store MACHINES, with the machines' versions. A *lineage* has all versions of
+one machine's class, and its catalog `entry`. A *migration* converts the data to the next version.
+A mirror gets these messages, of which the first four make up a copy:
 
     begin      the position in the log, its time, and the rules that the nodes have agreed on
     items      some items of one store; repeated
     history    some recent changes from the *feed*, the buffer behind `node.changes`; repeated
-    loaded     the copy is complete
+    loaded     ends the copy, with the cluster's id and the position where the history begins
+    updates    the new position and time, and the changes that have led there; repeated
 
 Values travel as they are stored, so the owner builds none of the program's objects. A client gets a
 new copy if the state changes as a whole, as through a snapshot or a migration. It also gets one if
@@ -18,7 +19,7 @@ it falls too far behind, so that a slow client cannot fill the owner's memory.
 
 A client's first `sync` request creates its `Subscriber`. That has the serving thread run
 `Journal.copy`, which also makes the journal the feed's `listener`. From then on, the feed calls
-`changed`, `expired` and `replaced`. `databases.enter(name)` returns the store of that name.
+`changed`, `expired` and `replaced`.
 """
 
 from __future__ import annotations
@@ -47,7 +48,10 @@ RETRY_SECONDS: Final = 0.1  # the pause after a copy has failed
 
 
 def _pieces(rows: Iterator[list[object]]) -> Iterator[list[list[object]]]:
-    """Group rows that end with a stored value, so that no frame stalls a process."""
+    """Split rows into pieces, each small enough for a frame that stalls no process.
+
+    The last field of every row is a stored value, which we unpack in place.
+    """
     while True:
         piece, size = [], 0
         for row in islice(rows, FRAME_ITEMS_MAX):
@@ -75,8 +79,9 @@ class Journal:
         self.store = store
         self._loop = loop
         # Each is [log index, store name, values by item, deadlines by item, removed items]. A value
-        # of None deletes its item. An item that was removed and set again moves to the end of its
-        # dict.
+        # of None deletes its item. The removed items serve only to keep the order of a dict: if a
+        # command has deleted an item and set it again, the mirror deletes it first too, so that it
+        # moves to the end.
         self._updates: list[list[Any]] = []
         self._versions: Any = None  # the catalog and the agreement that the copies were made with
 
@@ -127,8 +132,8 @@ class Journal:
 
         feed = self._machines.feed
         feed.listener = self
-        # `missing` is the position of the newest change that `records` may lack. A position is a
-        # log index (`entry`), and a change's `place` within that entry.
+        # `records` has every change after the position `missing`. A position is a log index
+        # (`r.entry` below), and the place of a change within that log entry (`r.place`).
         missing, records = feed.history()
 
         # Flush before copying, so that no change that is in the copy is also sent after it.
@@ -143,7 +148,7 @@ class Journal:
         # those of `store.data` would unpack every value here, in the serving thread.
         tables = [
             (
-                store.number,
+                store.number,  # for these stores, a name
                 [*dict.keys(store.data)],
                 [*dict.values(store.data)],
                 dict(store.deadlines),
@@ -212,7 +217,7 @@ class Subscriber:
         self._has_work.set()
 
     def sync(self, number: int) -> None:
-        """Answer a request once the client has everything that was acknowledged before it."""
+        """Answer a request once the client's mirror is as fresh as a read on the node would be."""
 
         def queue(done: Future) -> None:
             if isinstance(done.value, BaseException):
@@ -221,8 +226,9 @@ class Subscriber:
                 self._syncs.append(number)
                 self._has_work.set()
 
-        # As a read, the flush waits until the node is current. Its updates reach the relay loop
-        # before `queue` does, so the answer follows them.
+        # The flush runs as a read at the node's read level. If that is linearizable, it waits for
+        # every acknowledged write. Its updates reach the relay loop before `queue` does, so the
+        # answer follows them.
         pending = self._journal.engine.read_here("sync", self._journal.flush)
         pending.add_done_callback(lambda done: soon(self._channel.loop, queue, done))
 

@@ -6,7 +6,8 @@ process takes the node over, a `LocalLink` replaces it, and runs them on the nod
 
 A read is a function. It returns a `Wait` if its condition does not hold yet, and then runs again
 when the data change. Its `name` stands in for a command's name, as in error messages. The mirror
-ignores a `Wait`'s time limit, so the caller must enforce that, and learns it through `on_wait`.
+ignores a `Wait`'s time limit, so `on_wait` shows each `Wait` to the caller, who sets a timer. Only
+the first one counts: a read that waits again gets no more time.
 
 Methods return errors instead of raising them, and run in the relay loop.
 """
@@ -54,7 +55,8 @@ class OwnerLink(Channel):
     """The connection to the owner. `Channel` calls `on_NAME` for each message NAME.
 
     The future `closed` completes when the connection ends. Its value is the node's exit status and
-    reason if the node stays down, and None if a client may take over.
+    reason if the node stays down, and None if a client may take over. `on_admission` gets True if
+    we may use this owner, and False if we must wait for the next one.
     """
 
     def __init__(
@@ -92,7 +94,6 @@ class OwnerLink(Channel):
 
     def on_answer(self, number: int, line: str | None) -> None:
         """Complete a request. `line` is None, or an error's text from which we rebuild it."""
-        # OURS maps the library's error codes to their classes.
         self._requests.pop(number).set(line and failure_of(ReplyError(line), OURS))
 
     def on_leaving(self, is_outdated: bool) -> None:

@@ -70,8 +70,8 @@ class Mirror:
     def finish(self, cluster: int, missing: list[int]) -> None:
         """Attach the machines to the loaded stores, restore the feed, and allow reads.
 
-        `missing` is the position of the newest change that the feed's history may lack. A position
-        is a log index (`entry`), and a change's `place` within that entry.
+        The history has every change after the position `missing`. A position is a log index
+        (`entry`), and a change's `place` within that entry.
         """
         parts = self._parts = {}
         for lineage in self._machines.versions.lineages.values():
@@ -80,6 +80,7 @@ class Mirror:
             # Our program may lack the version that the owner uses. That machine then gets no parts,
             # and its history and updates are skipped.
             if release is not None:
+                # One store holds the plain fields, and each table has its own.
                 own = release.machine._fields, *release.tables.values()
                 parts.update({part.store_name: part for part in own})
 
@@ -109,7 +110,8 @@ class Mirror:
             part.put(self._store.databases.enter(title))
             part.forget()  # clears the view for the next command's changes
             if self._waits:
-                # A read waits for the whole store (`part.key`), or for single items.
+                # A read waits for the whole store (`part.key`), or for single items. As on a node,
+                # a new deadline alone does not wake the readers of an item.
                 touched.update([part.key], ((title, name) for name in changes))
         self._store.version = version
 

@@ -88,7 +88,9 @@ class Owner:
         self._timer: asyncio.TimerHandle | None = None
         # Prepares the node for being killed, after the last worker has left.
         self._farewell: asyncio.Task[None] | None = None
-        self._exiting_pids: set[int] = set()  # workers that have said goodbye, until they exit
+        # Workers that have said goodbye but still run. The server cannot end before they do, so the
+        # farewell holds back the writes of handlers for at least that long.
+        self._exiting_pids: set[int] = set()
         self.note_reload()
 
     def admit(self, client: ClientChannel, code: CodeStamp, request: Request | None) -> bool:

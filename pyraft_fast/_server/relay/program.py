@@ -35,7 +35,7 @@ class NotImportable(Exception):
 class Program(NamedTuple):
     """Where a worker's node comes from."""
 
-    modules: list[str]  # those that make and start it, in the order in which to import them
+    modules: list[str]  # those that make it, start it or have it in a global, in import order
     node_name: str  # MODULE:NAME, or "" if no module has it
     is_named: bool  # the user has given that name, with `--dedicated-from`
     factory: str  # the function that the server calls to make its application, or ""
@@ -44,7 +44,8 @@ class Program(NamedTuple):
     def check_modules(self) -> None:
         """Raise NotImportable if the main script starts the node, and the user names no source.
 
-        Importing that script could repeat its work, such as starting the web server.
+        Importing that script could repeat its work, such as starting the web server. The launching
+        process calls this before it starts a dedicated one.
         """
         if not self.is_named and any(name in MAIN_MODULES for name in self.modules):
             raise NotImportable("the main script starts it")
@@ -54,8 +55,11 @@ class Program(NamedTuple):
         for name in self.modules:
             if name in MAIN_MODULES or name in sys.modules:
                 continue
+            # A module that was run by its path, like gunicorn's configuration file, cannot be
+            # imported. We can do without it if the user has named the node's source. Otherwise the
+            # import fails, and the worker runs the node.
             if self.is_named and importlib.util.find_spec(name) is None:
-                continue  # It was run by its path, like gunicorn's configuration file.
+                continue
             importlib.import_module(name)
 
     def call_factory(self) -> None:
@@ -69,7 +73,9 @@ class Program(NamedTuple):
     def load_node(self) -> object:
         """Return the object that `node_name` names, or its result if it is a function.
 
-        Returns None if the node comes from the factory, which has run already.
+        Returns None if the node comes from the factory, which has run already. The caller finds the
+        node in `importing.imported_nodes` either way, and uses our result only to choose among
+        several.
         """
         if self.factory and self.node_name in ("", self.factory):
             return None
@@ -81,7 +87,8 @@ class Program(NamedTuple):
     def check_node(self, node: Host, settings: Settings) -> None:
         """Raise NotImportable if the worker has set its node up in a way that the import has not.
 
-        The imported node may have more, since the import goes on after `start`.
+        The imported node may have further handlers or initial data, since the import goes on after
+        `start`. The settings, and the numbers of leader tasks and services, must be equal.
         """
         imported = traits_of(node, settings)
         for name, value in self.traits.items():
@@ -129,7 +136,10 @@ def factory_in(argv: Sequence[str]) -> str:
 
 
 def traits_of(node: Host, settings: Settings) -> dict[str, str]:
-    """The parts of a node that two processes can compare, under names that suit a message."""
+    """The parts of a node that two processes can compare. `check_node` quotes a key in its error.
+
+    Leader tasks and services (objects that start and stop with the node) are only counted.
+    """
     traits = {
         f"the setting {name}": repr(getattr(settings, name))
         for name in SETTINGS

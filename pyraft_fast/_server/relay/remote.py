@@ -269,6 +269,8 @@ class RemoteNode:
         for answer in list(self._tasks):
             answer.set(TryAgain(NOT_RUNNING))
 
+        # The first wait lets writes give their sessions back, since only idle sessions are ended.
+        # The second is for the commands that end them. Without a ready owner, we skip both.
         if self.connections.why_not_ready is None:
             with contextlib.suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(self._drain(), DRAIN_SECONDS_MAX)

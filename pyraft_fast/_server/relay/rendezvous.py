@@ -105,7 +105,7 @@ def connect(
                 connection.connect(path)
             pid, uid = peer_of(connection)
             if uid != os.geteuid():
-                raise PermissionError
+                raise PermissionError  # as if the socket's mode had kept us out, which root escapes
             if not shares_namespace(pid):
                 raise StartError(
                     f"folder {folder} is in use by node {nid} in another container; {ELSEWHERE}"
@@ -116,7 +116,7 @@ def connect(
                 f"folder {folder} is in use by node {nid} of another user; processes that share a "
                 "node must run as one user, so start the node after changing the user"
             ) from None
-        except TimeoutError:
+        except TimeoutError:  # an OSError too, but a busy owner must not pass for a missing one
             raise
         except OSError:  # it has no socket, or has just ended
             return None

@@ -248,6 +248,8 @@ class SharedNode:
         try:
             remote.wait_for_reload(lambda: self._node.shutdown_flag or not self.is_relay_client)
         except BaseException:  # from a signal handler
+            # After a failed `enter`, our caller calls only `close`, which would leave the standby
+            # thread running.
             self.withdraw()
             raise
 
@@ -268,8 +270,12 @@ class SharedNode:
     def _launch_or_own(self, is_takeover: bool) -> socket.socket | None:
         """With the lock in hand, start a dedicated process, or else become the owner.
 
-        Returns the connection to that process, if there is one. Raises StartError and ConfigError.
+        Returns the connection to that process. None means that we are the owner or, if
+        `is_relay_client`, that we were stopped during the launch. Raises StartError and
+        ConfigError.
         """
+        # `_request` is set only with `dedicated`. A new process imports the files that are on disk
+        # now, so a takeover by an old worker would bring in a release that the server may not run.
         if self._request is not None and is_takeover and self._is_superseded():
             self._node.log_warn(
                 "the node runs in a worker until the next reload, because a dedicated process "
@@ -288,7 +294,7 @@ class SharedNode:
         return None
 
     def _is_superseded(self) -> bool:
-        """Whether the files on disk belong to a newer release than this worker has imported."""
+        """Whether an owner has reported a newer release than ours, or our files have changed."""
         return self._release.is_superseded or self._is_newer(stamp_code())
 
     def _lock_or_connect(self) -> socket.socket | None:
@@ -701,7 +707,7 @@ class SharedNode:
         if self._thread is not None:
             self._thread.stop()
         self._reset()
-        self._is_child = False
+        self._is_child = False  # so that `forked` ignores this run from now on
 
     # Forks
 

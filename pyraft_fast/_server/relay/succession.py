@@ -126,7 +126,9 @@ class Succession:
                 self._is_for_newer_worker = True
                 self._replace(newest.change, newest.request)
         elif ReleaseAge.SAME in ages and self._is_for_newer_worker:
-            # The newer workers have gone, and ours are still here: the reload was given up.
+            # The newer workers have gone, and ours are still here: the reload was given up. A
+            # replacement from `check_worker_variables` must go on, although its workers count as
+            # SAME, and so we test the flag.
             self._is_for_newer_worker = False
             self.is_due.clear()
         elif ages == {ReleaseAge.OLDER} and not self.is_due.is_set():
@@ -162,6 +164,7 @@ class Succession:
         if len(workers) == 1 and time.monotonic() < self._disagreed_at + ALONE_SECONDS_MIN:
             return
 
+        # All workers have the same values for `agreed`, so one can stand for them all.
         if names := sorted(agreed & self._differences(workers[-1])):
             self._worker_variables.difference_update(names)
             self._replace(f"the environment variable {names[0]}", workers[-1])
