@@ -414,7 +414,7 @@ class Cluster:
 
         A command that blocks without a timeout may need somebody else's write. In a background
         thread we return False, and the caller really waits, since the test may still write. In the
-        test's own thread that would hang, so we raise RaftException once no timer is left.
+        test's own thread that would hang, so we raise an error once no timer is left.
 
         Raises NoAnswer if the answer would take more than `seconds` of simulated time.
         """

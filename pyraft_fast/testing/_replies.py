@@ -1,8 +1,10 @@
 """How answers reach a test: futures that advance the clock, and a client's view of a value.
 
 Nothing in a test cluster runs in the background, so waiting for an ordinary future would hang. A
-`Reply` runs the cluster instead. `take(wait=60)` on an empty queue thus returns at once, with the
-simulated clock a minute later.
+`Reply` runs the cluster instead. Suppose a command waits up to 60 s for a job, and none comes:
+
+    reply.get()    returns at once, with the simulated clock a minute later
+    await reply    takes 60 real seconds, since another task might still add a job
 
 A test also gets the very object that a handler returns, while a real client gets only what Redis'
 protocol, RESP, can carry. `as_received` and `warn_if_unsendable` keep a test from relying on an
@@ -41,7 +43,7 @@ def as_received(command: object, answer: object) -> Any:
 
 
 def warn_if_unsendable(command: object, answer: object) -> None:
-    """Warn if a real client would get an error for this answer, or "OK" in place of True."""
+    """Warn if a real client would get an error for this answer, or "OK" for True in a dict."""
     if match := UNSENDABLE.search(encode(answer, 3)):
         warnings.warn(
             f"{command} answers with a {match[1].decode()}, so a real client would get an error "
@@ -81,10 +83,20 @@ class SimulatedTime(Protocol):
     """The part of a cluster that a reply uses."""
 
     def wait_for(self, future: Reply, seconds: float | None) -> bool:
-        """Let time pass until there is an answer. Returns False if the caller must wait itself."""
+        """Advance the clock until there is an answer, and return True.
+
+        Raises NoAnswer if that would take more than `seconds` of simulated time.
+
+        If the command blocks without a timeout of its own, the result depends on the thread.
+        Outside the test's thread it is False, and the caller must wait in real time for the test to
+        write. The test's own thread would hang, so it gets an error once no timer is left.
+        """
 
     def run_until_blocked(self, future: Reply) -> float:
-        """Let time pass until a command is answered or blocks. Returns how long it will block."""
+        """Advance the clock until a command is answered or blocks.
+
+        Returns the seconds until it times out, or infinity if it is answered or has no timeout.
+        """
 
     def settle(self) -> None:
         """Run whatever is due now."""
@@ -141,11 +153,12 @@ class Reply(PendingRead):
     def get(self, timeout: float | None = None) -> Any:
         """Return the answer or raise its error, after up to `timeout` simulated seconds.
 
-        A background thread waits in real time if the command blocks without a timeout of its own.
+        There is one case in which `timeout` is real time: the caller is not in the test's thread,
+        and the command blocks without a timeout of its own. See `SimulatedTime.wait_for`.
         """
         try:
             if self.done() or self._time.wait_for(self, timeout):
-                timeout = 0  # the answer is there, so no real time needs to pass
+                timeout = 0  # the answer is there, since `wait_for` raises on a timeout
         except BaseException:
             self._give_up()  # pauses the command
             raise

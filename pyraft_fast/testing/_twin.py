@@ -67,7 +67,7 @@ def parts_of(received: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def shift_clock() -> None:
-    """Shift the wall clock. This must run before any `from time import time`."""
+    """Shift `time.time` and `time.time_ns`. This must run before any `from time import time`."""
     now = time.time
     now_ns = time.time_ns
     time.time = lambda: now() + AHEAD_SECONDS

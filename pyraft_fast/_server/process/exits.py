@@ -50,6 +50,7 @@ _unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest
 
 def _update_exit_status() -> None:
     """Give the eventual exit the oldest unread failure's status. 0 keeps the program's own."""
+    # `exit_with` returns at once. A hook applies the status when the interpreter exits.
     exit_with(next((failure.status for failure in list(_unseen)), 0))
 
 

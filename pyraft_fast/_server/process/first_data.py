@@ -2,8 +2,11 @@
 
 These are values that it has put into `node.data` before the start. Or they are a snapshot of
 pyraft, given with the flag `-l`, plus the writes that pyraft has logged since. Either way they
-become the new cluster's first snapshot. A node that has a log, or finds a cluster, takes its data
-from there.
+become the new cluster's first snapshot.
+
+We only write that snapshot to a file of its own (LOAD; see `restore`), so no existing data are
+overwritten. Consensus uses it if the node has no log and founds a cluster. If the node has a log or
+joins an existing cluster, it takes its data from there, and consensus deletes the file.
 """
 
 from __future__ import annotations
@@ -45,37 +48,43 @@ class ReplayingNode(StartingNode, Protocol):
 def keep_first_data(node: StartingNode, loaded: str) -> None:
     """Write the program's initial data, if any, as the snapshot that founds a new cluster.
 
-    Call it before the first start, which clears the store. `loaded` is the path given with `-l`,
-    the flag that loads a backup. Raises StartError.
+    A starting node calls this before it clears its store, unless the store holds applied entries.
+
+    With `-l BACKUP`, `node.load` has run before, and `loaded` is the backup's path. If the node had
+    no log, `node.load` has converted the backup, and put its size and checksum in `settings.load`.
+    Otherwise it has left `settings.load` empty.
+
+    Raises StartError.
     """
     settings, store = node.settings, node.store
     try:
+        # pyraft's files have names like ours, so they must leave the folder. `loaded` stays valid:
+        # if `node.load` has run, it has moved them already, and has given us the new path.
         if legacy.set_aside(settings.folder, node.nid):
             kept = os.path.join(settings.folder, legacy.KEPT)
             node.log_warn(f"moved pyraft's files to {kept}; only -l SNAPSHOT loads their data")
 
-        # `settings.load` is set if a backup is waiting to found the cluster. That takes precedence
-        # over `node.data`. If the keys are sharded over several Raft groups, only group 0 gets the
-        # initial data.
         if settings.load and legacy.is_legacy(loaded):
-            # `-l` has converted only pyraft's snapshot. We replace that result with one that
+            # `node.load` has converted only pyraft's snapshot. We replace that result with one that
             # includes the logged writes, which need the program's handlers.
             _replay(cast(ReplayingNode, node), loaded)
         elif settings.load or not node.data or settings.group_number:
+            # A backup takes precedence over `node.data`. If the keys are sharded over several Raft
+            # groups, only group 0 gets `node.data`.
             return
         else:
             os.makedirs(settings.folder, exist_ok=True)
             has_snapshot = names.snapshots(os.listdir(settings.folder), node.nid)
             if has_snapshot or has_log(settings.folder, node.nid):
                 return
-            settings.load = INITIAL_VALUES  # makes consensus found the cluster on our snapshot
+            settings.load = INITIAL_VALUES  # tells consensus that our snapshot is there
         write_first(store, settings.folder, node.nid)
     except CommandError as error:
         raise StartError(f"node.data cannot be stored: {error}") from None
     except (OSError, StorageError) as error:
         raise StartError(str(error)) from None
     finally:
-        store.version = 0  # the index of the last applied entry; the new log has none yet
+        store.version = 0  # the last applied index, which `store.begin` in `_replay` has raised
 
 
 def _replay(node: ReplayingNode, path: str) -> None:

@@ -28,7 +28,7 @@ BACKLOG_BYTES_MAX: Final = MIB
 RETRY_SECONDS: Final = 0.02
 FILE_BYTES_MAX: Final = MIB
 FILES_KEPT: Final = 10
-EXIT_SECONDS_MAX: Final = 1.0  # that an exiting process waits for the reader
+EXIT_SECONDS_MAX: Final = 1.0  # how long an exiting process waits for the reader
 
 
 def handler_for(stream: TextIO) -> logging.Handler:

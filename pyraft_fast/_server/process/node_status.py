@@ -3,8 +3,8 @@
 Nothing here waits. Fields about consensus come from its last status, which we request every second.
 `_commands.admin.info` documents the keys.
 
-`state` is the role as pyraft spells it: "l" for leader, "f" for follower, and "c" (candidate) for
-anything else.
+The node's own `state` is its role as pyraft spells it: "l" for leader, "f" for follower, and "c"
+(candidate) for anything else. A member's `state` says how the leader is replicating to it.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from pyraft_fast._server.link.members import MemberInfo
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._version import VERSION
 
-# Fields that we copy from each peer in the status of consensus. Only a leader has those about
-# replication, whereas every node has `up` and `contact_ms`.
+# Fields about the link and the replication to a peer, in the status of consensus. Every node has
+# `up` and `contact_ms`, but only a leader has the rest.
 PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes", "up")
 
 
@@ -35,7 +35,7 @@ def known_members(service: NodeService) -> list[MemberInfo]:
 
 
 def members_of(service: NodeService) -> list[dict[str, object]]:
-    """List the members, with their progress if this node leads."""
+    """List the members, with their progress, readiness, priority and latency where known."""
     peers = {peer.get("nid"): peer for peer in service.status.get("peers", [])}
     listed = []
     for member in known_members(service):
@@ -89,7 +89,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "evicted_clients": stats.evicted,
         "command_stats": shard.dispatch_table.command_stats,
         "stage_times": {**shard.machine_writes.times},  # of the steps of machines' writes
-        # Calls that reached no handler.
+        # Commands that reached no handler.
         "other_stats": (shard.dispatch_table.unknown, shard.proposer.refused),
         "timers": service.timers.counts,
         "tracking_total_keys": service.host.store.changes.tracking.count_keys(),
@@ -102,8 +102,10 @@ def _writes_refused(service: NodeService) -> str:
     gate, fill = service.front.gate, service.shard.memory.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
-    # While the leader evicts keys, writes only wait. They count as refused once one has waited in
-    # vain. The gate is also full if the leader is, whereas `fill` is about this node.
+
+    # `gate.is_full` says that this node or the leader has reached maxmemory, and `fill.is_full`
+    # that this node has. While the leader evicts keys (`is_making_room`), writes only wait. They
+    # count as refused once one has waited in vain (`is_eviction_late`).
     if gate.is_full and (gate.is_eviction_late or not gate.is_making_room):
         whose = "its" if fill.is_full else "the leader's"
         return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"
@@ -128,7 +130,11 @@ def _snapshots(service: NodeService) -> dict[str, object]:
 
 
 def gather_cluster(service: NodeService | None) -> dict[str, Any]:
-    """Return the fields about the leader and the members. Any thread may call this."""
+    """Return the fields about the leader and the members.
+
+    Any thread may call this, since it only reads values that the loop replaces as a whole. The
+    fields may then be from slightly different moments.
+    """
     if service is None:
         return {"process_id": os.getpid(), "state": "c"}
     role = _role(service)
@@ -145,7 +151,7 @@ def gather_cluster(service: NodeService | None) -> dict[str, Any]:
 
 
 def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[str, Any]:
-    """Return one flat dict. Without a service, it has only the fields known before the start."""
+    """Return all fields by name, or without a service only those known before the start."""
     found: dict[str, Any] = {
         "version": VERSION,
         "nid": settings.nid,
@@ -167,7 +173,8 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     role, status = _role(service), service.status
     wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
-        # Redis' run id has 40 hex digits, and changes with a restart.
+        # Redis' run id has 40 hex digits. Ours changes with the process id or the incarnation, so
+        # it survives a restart with the same files and pid, as in a container.
         run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
         # Consensus reports the id at its start, in the log and in its status. Each source is 0
         # until we have had the id from it.

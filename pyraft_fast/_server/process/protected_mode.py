@@ -65,6 +65,8 @@ def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) ->
     of the connection. A node on 10.0.0.1 does not listen on loopback, so clients on its machine
     connect from 10.0.0.1 to 10.0.0.1. A connection whose ends have the same IP address therefore
     counts as local.
+
+    Unlike in `exposure`, client certificates do not take the place of a password here.
     """
     host = host_of(peer)
     if not (settings.protected and lets_in):

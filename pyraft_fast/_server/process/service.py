@@ -409,6 +409,8 @@ class NodeService:
         if self.waits.posted or not self.front.calls.send_direct(call, self.system.monotonic()):
             return False
 
+        # Unlike `call`, we skip the monitors. Of our own commands they see only machines' calls,
+        # which are never sent directly.
         self.front.stats.count_commands(1)
         self._sweep_soon.from_any_thread()  # so that the write can time out
         return True

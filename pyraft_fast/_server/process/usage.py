@@ -79,6 +79,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     service.readiness.report()
 
     shard, writer, ports = service.shard, service.saving.writer, service.ports
+    # Copy the workers first, because another thread of the program may add one.
     specs = [spec for worker in [*host.worker_map.values()] for spec in worker.table.own_specs()]
     found.update(
         # These describe the credentials for links between nodes, and the certificate for clients.
@@ -118,7 +119,8 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
 def _with_secrets(specs: list[CommandSpec], by_type: Container[str]) -> set[str]:
     """The commands that may be given a secret, by the type or the name of a parameter.
 
-    Their errors may quote it, so monitoring must not show those.
+    Their errors may quote it, so monitoring must not show those. `by_type` names the commands
+    whose parameters are secret by their type.
     """
     names = {spec.name for spec in specs if spec.name in by_type or SECRET_NAME.search(spec.syntax)}
     # A machine's timers run its writes through an internal command, which gets their errors.
