@@ -4,8 +4,8 @@ These are values that it has put into `node.data` before the start. Or they are 
 pyraft, given with the flag `-l`, plus the writes that pyraft has logged since. Either way they
 become the new cluster's first snapshot.
 
-We only write that snapshot to a file of its own (LOAD; see `restore`), so no existing data are
-overwritten. Consensus uses it if the node has no log and founds a cluster. If the node has a log or
+We only write that snapshot to a file of its own (LOAD; see `restore`), and leave any log
+alone. Consensus uses the file if the node has no log and founds a cluster. If it has a log or
 joins an existing cluster, it takes its data from there, and consensus deletes the file.
 """
 
@@ -69,7 +69,7 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
             # includes the logged writes, which need the program's handlers.
             _replay(cast(ReplayingNode, node), loaded)
         elif settings.load or not node.data or settings.group_number:
-            # A backup takes precedence over `node.data`. If the keys are sharded over several Raft
+            # `-l` takes precedence over `node.data`. If the keys are sharded over several Raft
             # groups, only group 0 gets `node.data`.
             return
         else:
