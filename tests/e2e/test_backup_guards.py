@@ -42,6 +42,15 @@ def write_backup(path: Path, value: str, cluster: int = 7) -> Path:
     return path
 
 
+def test_a_programs_initial_values_do_not_replace_a_restored_backup(tmp_path: Path) -> None:
+    file, folder = write_backup(tmp_path / "backup", "precious"), tmp_path / "node"
+    assert command("restore", file, "--dir", folder, "-i", "1")[0] == 0
+    restored = Node("1", f"127.0.0.1:{free_port()}", folder=folder)
+    restored.data["key"] = "initial"
+    with restored:
+        assert restored.request("get", "key") == "precious"
+
+
 def damaged_download(*arguments: Any) -> Iterator[bytes]:
     yield b"".join(fetch(*arguments)).replace(b"precious", b"previous")
 

@@ -20,7 +20,7 @@ from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._config.settings import INITIAL_VALUES, Settings
-from pyraft_fast._server.process.restore import has_log, legacy_items, write_first
+from pyraft_fast._server.process.restore import has_log, legacy_items, restored, write_first
 from pyraft_fast._storage import legacy, names
 from pyraft_fast.errors import CommandError, StartError, StorageError
 
@@ -77,6 +77,8 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
             has_snapshot = names.snapshots(os.listdir(settings.folder), node.nid)
             if has_snapshot or has_log(settings.folder, node.nid):
                 return
+            if restored(settings.folder, node.nid):
+                return  # `pyraft-fast restore` has put a backup into the file that we would write
             settings.load = INITIAL_VALUES  # tells consensus that our snapshot is there
         write_first(store, settings.folder, node.nid)
     except CommandError as error:
