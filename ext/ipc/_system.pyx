@@ -168,6 +168,19 @@ cpdef Py_ssize_t send_some(int fd, bytearray out) except -1:
     return sent
 
 
+cdef int check_layouts() except -1:
+    """`resp_clear` sets the fields of a bytearray, so try that before any reply relies on it."""
+    sample = bytearray(b"before")
+    resp_clear(sample)
+    sample += b"after"
+    if sample != b"after":
+        raise ImportError("this Python lays out a bytearray in an unknown way")
+    return 0
+
+
+check_layouts()
+
+
 def give_back_memory():
     """Return freed memory to the system. This takes some milliseconds per 100 MB."""
     with nogil:

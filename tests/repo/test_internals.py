@@ -60,7 +60,10 @@ INTERNALS = {
     "the fields of lists and bytearrays": Internal(
         r"\b(ob_item|ob_start|ob_alloc)\b",
         at_import("check_layouts"),
-        {"_resp.pyx": "no call into Python for each word and each piece of a reply"},
+        {
+            "_resp.pyx": "no call into Python for each word and each piece of a reply",
+            "_system.pyx": "a client's output buffer keeps its memory between replies",
+        },
     ),
     "the recursion counters of a thread": Internal(
         r"recursion_remaining",

@@ -44,7 +44,7 @@ def test_a_line_names_the_function_that_has_logged_it(caplog) -> None:
 
 def test_the_product_takes_no_other_loggers() -> None:
     takers = [path.name for path in PYTHON if re.search(r"getLogger\([^)]", path.read_text())]
-    assert takers == ["_output/loggers.py"]
+    assert takers == ["loggers.py"]
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

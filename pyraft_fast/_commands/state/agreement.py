@@ -180,6 +180,6 @@ def unpinned(name: str) -> str:
 def key_of(worker: int, name: str) -> str:
     """A command's key in the agreement: "price" in the node's first handler table (`worker` 0).
 
-    In a further table, it has that table's number in front: "1:price".
+    In a further table, it has that table's number in front: "2:price".
     """
     return f"{worker}:{name}" if worker else unpinned(name)

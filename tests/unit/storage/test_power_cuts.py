@@ -267,6 +267,6 @@ def test_no_sync_can_be_removed(function: str) -> None:
 def test_no_sync_bypasses_the_disk_or_these_tests() -> None:
     direct = re.compile(r"\bos\.(fsync|fdatasync|sync)\b|\bsync_(data|file)\b")
     found = {path.name for path in PYTHON if direct.search(path.read_text())}
-    assert found == {"_runtime/platform.py", "disk.py"}
+    assert found == {"platform.py", "disk.py"}
     elsewhere = syncs.syncing("_consensus.log.wal:", "_storage.segment_repair:")
     assert {*syncs.functions_that_sync()} == {*CAUGHT_BY, *elsewhere}
