@@ -161,7 +161,10 @@ def _secret_commands(table: StoredDict) -> set[str]:
 def _masked_timer(timer: dict[str, Any] | str) -> dict[str, Any] | str:
     if isinstance(timer, str):  # `_encoded` has cut it to a text, which may show the arguments
         return MASK
-    return {**timer, "arguments": MASK}
+    masked = {**timer, "arguments": MASK}
+    if masked.get("error"):  # it may quote the arguments
+        masked["error"] = MASK
+    return masked
 
 
 def _names(table: StoredDict, start: int, stop: int) -> Iterable[str]:

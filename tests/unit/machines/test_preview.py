@@ -122,6 +122,29 @@ def test_the_state_command_masks_a_secret_wherever_it_is(site: Cluster) -> None:
     assert "sesame" not in str(fields["timers"])
 
 
+class Door(Machine):
+    timers: Timers
+
+    @write
+    def knock(self) -> None:
+        self.timers.after(1).open(SecretStr("sesame"))
+
+    @write
+    def open(self, word: SecretStr) -> None:
+        raise CommandError(f"{word.get_secret_value()} is wrong")
+
+
+def test_the_state_command_masks_the_error_of_a_timer_with_a_secret() -> None:
+    with Cluster(Door, nodes=1) as cluster:
+        cluster[Door].knock()
+        with pytest.raises(CommandError):
+            cluster.advance(1.5)
+        ((_, timer),) = json.loads(cluster.command("raft.state", "door"))["fields"]["timers"][
+            "items"
+        ]
+    assert timer["error"] == "**********"
+
+
 def test_a_read_still_gives_its_secret_to_a_redis_client(site: Cluster) -> None:
     assert site.command("site.token", "ann") == "sesame"
 
