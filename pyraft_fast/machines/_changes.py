@@ -14,11 +14,15 @@ A condition needs no feed. It is a read that waits, and runs again when the mach
 
 We use the feed in these ways:
 
-    find(position)   the number of the first change after it, or None if some were dropped
+    find(position)   the number of the first change after it, or None if we cannot resume there
     get(number)      that change, or None if it is not in the buffer
     next             the number that the next change will get
     wait(number)     a future that ends when that change may exist; `leave` withdraws it
     whole(machine)   a copy of the machine's state, with the number of the first change after it
+    has_ended        whether the node has stopped
+
+The thread that applies the log never waits for a reader. It may add or drop changes between any two
+of these calls.
 
 A buffered change, called `record` here, has the item's `view`, its `name`, and its new `stored`
 value, or None if it is gone. `entry` is the log index, and `place` counts the changes in that
@@ -102,6 +106,8 @@ class Changes(Generic[M]):
         self._feed = machines.feed
         self._kind = kind
         self._key = changed_key(kind)  # marks this machine's changes in the shared feed
+        # `reading` makes a function that runs `whole` as a read of the machine's newest class.
+        # During a rollout, that function raises TryAgain until the state has been migrated.
         self._read_state = machines.reading(kind, self._feed.whole)
         # The views of earlier versions, for `_needs_migration`. They have no hash, so we keep ids.
         self._earlier_views = {*map(id, machines.earlier_parts(kind))}
@@ -190,8 +196,7 @@ class Changes(Generic[M]):
             record = None if self.number is None else feed.get(self.number)
             if self.number is None or (record is not None and self._needs_migration(record)):
                 whole = yield from self._whole()
-                # None means that the node could not serve the state. We retry unless it has
-                # stopped.
+                # None means that the node could not serve the state. Retry while the node runs.
                 if whole is not None or feed.has_ended:
                     return whole
                 continue
@@ -255,7 +260,9 @@ class Changes(Generic[M]):
                 yield RETRY_SECONDS
             return None
 
-        # Unless the state has come decoded, another thread decodes it, since that may take long.
+        # The read is done, so `get(0)` returns or raises at once. `values` has the decoded state
+        # only while the machine's version is not stored yet. Otherwise another thread decodes the
+        # copy, since that may take long.
         whole: StateCopy = read.get(0)
         state = whole.values
         if state is None:
@@ -286,6 +293,8 @@ def _wait_for(future: Future) -> None:
 def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
     """Decode a copy of a machine's state. With `is_lazy`, items are decoded on access."""
     state: dict[str, Any] = {}
+    # There is one part for each table, and one for all single values. Each has a copy of the stored
+    # items, and the view that knows their types.
     for frozen in whole.parts:
         view = frozen.view
         if isinstance(view, StoredDict):

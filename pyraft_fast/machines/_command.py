@@ -167,6 +167,8 @@ class MachineCommand:
         method = self._methods[version]
         release = lineage.releases[version]
         is_write = method.is_write
+        # `admit` raises unless this version may run the call now: it must be the stored version,
+        # mean what the caller's pin asks for, and not be held up by a migration.
         run: CommandRun = CommandRun(
             self._transaction,
             release.machine,
@@ -181,14 +183,16 @@ class MachineCommand:
             partial(lineage.admit, release, method),
         )
 
-        # This program's callers use the newest classes. So only that release may answer a read with
-        # its own objects, and the others must answer with plain data.
+        # A read that is called by `own_name` may answer with objects or their msgpack, which is
+        # faster than plain data. The caller needs the same classes for that, and this program's
+        # callers use the newest ones.
         if release is lineage.newest:
             run.own_name = method.pinned
 
-        # A migration may add a field with a generated default after a call was prepared. If every
-        # node runs that call, each would make up another value, so `screen` refuses it. Version 1
-        # needs no screen, since no migration leads to it.
+        # A migration may add a field with a generated default after a call was prepared. If only
+        # the leader runs that call, it can make up the value. If every node runs it, as in an old
+        # log, their values would differ, so `screen` refuses it with TryAgain. Version 1 needs no
+        # screen, since no migration leads to it.
         if method.is_write and version > 1:
             run.screen = _missing_default_check(method)
         return run
@@ -266,6 +270,8 @@ class MachineCommand:
         except CommandError:
             return NotImplemented
 
+        # `with_words` keeps the call's source and trace. If the guard suspects the call of having
+        # brought down a node, it returns NotImplemented without trying it.
         answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
 
         # This call changes something, so stop trying until one changes nothing again. If we waited
@@ -342,6 +348,8 @@ def waiting(
     transaction = run.transaction
     # `looks` lists the items that the command has read. It is None without `waits=True`.
     if transaction.looks is None:
+        # `timer_writes` names the hidden writes that run timers. They never have `waits`, so
+        # marking the timer's own command would not help.
         if is_write and executor is not None and run.name in executor.timer_writes:
             raise CommandError("a write cannot wait while a timer runs it: set another timer")
         kind = "write" if is_write else "read"
@@ -377,6 +385,8 @@ def _can_finish(
 ) -> bool:
     """Whether a blocked command could finish now."""
     try:
+        # A local read needs no protection against retries: if it crashes the node, its caller dies
+        # too, and cannot send it to the next one.
         if executor is None or (source_of(words) is PROGRAM and not is_write):
             answer = run.read(words)
         elif is_write:

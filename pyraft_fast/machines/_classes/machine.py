@@ -260,6 +260,7 @@ class Converter:
     unclaimed: ClassVar[WeakSet[Converter]] = WeakSet()
 
     def __init__(self, field: str, source: str, function: Callable[..., Any]) -> None:
+        # `__func__` is the function inside a `staticmethod`.
         if isinstance(getattr(function, "__func__", function), Converter):
             raise ConfigError(f"the converter for {field} has two @converts: write one per field")
         self.field = field
@@ -362,6 +363,8 @@ class Machine:
 
     def __setattr__(self, name: str, value: Any) -> None:
         """Send an assignment to the replicated state. Refuses a name that the class lacks."""
+        # A single value is a `Field` descriptor in the class, and a table is a view in the
+        # instance. An assigned dict replaces the table's items when the command has returned.
         field = getattr(type(self), name, None)
         if type(field) is Field:
             self._fields.set_field(field.name, value)
@@ -369,8 +372,9 @@ class Machine:
         if isinstance(self.__dict__.get(name), Table):
             self.__assign_table(name, value)
         elif hasattr(type(self), name):
-            # A write stores this if it is a field without an annotation, such as `count = 0`.
-            # `_state.attributes` says which other assignments fail, or last for only one command.
+            # A write stores this if it is a field without an annotation, such as `count = 0`. It
+            # may set no other public attribute, which would change on only one node. A private one,
+            # or one that a read sets, lasts until the command ends. Properties work as usual.
             self.__assign_attribute(name, value)
         else:
             raise AttributeError(
@@ -421,10 +425,11 @@ class Machine:
         """
         nothing = self.__waiting(seconds, otherwise, line)
 
-        # Note the wait, so that it can be raised again if a bare `except` swallows it. Otherwise
-        # half a write would be stored. Inside a call through `other`, we make no note: the
-        # exception undoes that call as it leaves it, so the calling machine may catch it and go on.
-        # A called method that swallows its own wait is not noticed, and keeps its changes.
+        # If a bare `except` swallowed the wait, half a write would be stored. So we note it in
+        # `waited`, which the leader raises again when the write's method returns. A call through
+        # `other` has a savepoint, and gets no note: the exception undoes that call, so the calling
+        # machine may catch it and go on. A called method that swallows its own wait is not noticed,
+        # and keeps its changes.
         if self._work.savepoint is None:
             self._work.waited = nothing
         raise nothing

@@ -54,6 +54,7 @@ class Savepoint:
         self._noted: set[tuple[int, str]] = set()
         # the saved objects by id; holding them keeps the ids unique
         self._objects: dict[int, Any] = {}
+        # the dicts that `note_order` has saved, by id, each with its keys in their old order
         self._orders: dict[int, tuple[dict[str, Any], list[str]]] = {}
 
         # The functions that undo the call, to be run in reverse. `assignments` tracks assignments
@@ -70,13 +71,14 @@ class Savepoint:
         if (id(view), name) not in self._noted:
             self._noted.add((id(view), name))
 
-            # The view has the item's decoded value, pending change and expiry. Its three sets say
-            # whether the command has assigned, removed or read the item. GONE stands for an absent
-            # entry. `restore` runs last, and tells the indexes. If the view's count of `edits` has
-            # moved since now, it also drops the cached order of keys.
+            # `restore` runs last, and tells the indexes. If the view's count of `edits` has moved
+            # since now, it also drops the cached order of keys.
             self._steps.append(partial(view.restore, name, view.edits))
+            # The item's decoded value, pending change and expiry. GONE stands for an absent entry.
             for items in (view.held, view.changes, view.deadlines):
                 self._steps.append(partial(_put_back, items, name, items.get(name, GONE)))
+            # Whether the command has assigned the item, removed it, or read it while the table had
+            # deadlines. Assigning a number to an item in `updated` keeps its deadline.
             for names in (view.set_names, view.removed, view.updated):
                 self._steps.append(partial(names.add if name in names else names.discard, name))
             self.keep(view.held.get(name))
@@ -120,7 +122,8 @@ class Savepoint:
 
     def roll_back(self, transaction: MachineTransaction) -> None:
         """Undo everything since the savepoint."""
-        # Undo all assignments to whole dicts. A step then brings back those from before the call.
+        # `self.orders = {}` only rebinds the attribute until the command ends. `undo` takes back
+        # all such assignments, and a step then repeats those from before the call.
         if transaction.assignments is not None:
             transaction.assignments.undo()
         for step in reversed(self._steps):
@@ -195,8 +198,8 @@ class EarlierMachine:
         for name, method in shape_of(kind).methods.items():
             # `other` is an `OtherMachine`, so its `vars` hold the running version's commands.
             is_served = method.serves(other.machine_version or 1) and name in vars(other)
-            # The earlier version must know every field that the caller may pass, or it would lose
-            # one.
+            # The earlier version would lose an argument's field that it does not know. `<=` on
+            # counters is true if the right one has every entry at least as often as the left.
             if is_served and _fields_of(method) <= _fields_of(earlier.get(name, method)):
                 own[name] = vars(other)[name]
 
@@ -204,11 +207,12 @@ class EarlierMachine:
         # `deferred` makes a TryAgain fail the command even if the program catches it.
         raise self._transaction.deferred(self._refusal)
 
+    # The unused parameter `value` lets the same function refuse assignments.
     __setattr__ = __getattr__
 
 
 def _fields_of(method: Method) -> Counter[tuple[int, str]]:
-    """The fields in its arguments, by the argument's position and their path."""
+    """Count the fields of the records in a method's arguments, by position and path."""
     return Counter(
         (position, path)
         for position, form in enumerate(method.forms)

@@ -108,7 +108,7 @@ class Method(NamedTuple):
     since: int  # the first version of the machine in which it has this meaning
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
     is_internal: bool  # only the node's own program may call it
-    skipped: tuple[range, ...]  # versions that `since` does not cover; see `_skipped`
+    skipped: tuple[range, ...]  # exceptions to `since`; see `_skipped` and `_unless_renumbered`
     is_idle: bool  # its author says that most calls change nothing
 
     def serves(self, version: int) -> bool:
@@ -133,7 +133,10 @@ class Method(NamedTuple):
 
     @property
     def numbers(self) -> dict[str, set[int]]:
-        """The numbers by which the members of its enums are sent, by their names."""
+        """The integer values of the enum members in its arguments and answer, by member name.
+
+        Several enums may have a member of one name. The set is empty if none is an integer.
+        """
         numbers: dict[str, set[int]] = defaultdict(set)
         for cls in {cls for form in (*self.forms, self.answer) for cls in form.traits.enums}:
             for name, member in cls.__members__.items():
@@ -151,7 +154,10 @@ class Method(NamedTuple):
 
     @property
     def most(self) -> int:
-        """The maximum number of arguments. As in the handler table, 0 means no limit."""
+        """The maximum number of arguments, or 0 with `*args`, as in the handler table.
+
+        A method without parameters has 0 too. Only `more` tells the two cases apart.
+        """
         return 0 if self.more is not None else len(self.parameters)
 
     @property
@@ -238,9 +244,10 @@ class Shape(NamedTuple):
     indexes: Mapping[str, Index[Any]]
     steps: Mapping[str, FieldMigration]  # by the field that they fill
     table_classes: Mapping[str, Callable[..., StoredDict]]  # the constructor of each table's view
-    empties: frozenset[str]  # fields whose default is not declared, but an empty collection
-    # The fields without an annotation, such as `count = 0`. The catalog does not record their
-    # types.
+    # The collections that declare no default, and so begin empty. At early agreement levels they
+    # begin without a value, so `_legacy` must tell them from those with a default.
+    empties: frozenset[str]
+    # The fields without an annotation, such as `count = 0`. Their types are not in the catalog.
     implicit: dict[str, ValueType]
     timers: Mapping[str, Method]  # the hidden writes that run timers, by field
     known_codes: dict[str, tuple[int, int]]  # the cache of `codes`, by command
@@ -299,7 +306,10 @@ class Shape(NamedTuple):
         return self.known_codes[method.name]
 
     def code(self, method: Method) -> int:
-        """Return a checksum of a command's code and the state's types, or 0 without source."""
+        """Return a checksum of a command's code and the state's types, or 0 without source.
+
+        Old logs contain these checksums, so the formula must not change.
+        """
         total = fingerprint(method.function)
         # `declared` is the type as it is written, before `bind` has filled in its type variables.
         forms = [form.declared for form in self.forms]
@@ -340,6 +350,7 @@ def _inspect(kind: type[Machine]) -> Shape:
     _check_unannotated(kind, {*hints})  # a ClassVar says that it is a constant
 
     methods = _methods(kind)
+    # A table of timers needs the commands that it may call, which are known only now.
     state.table_classes.update(dict.fromkeys(state.timers, partial(TimerTable, methods=methods)))
 
     # An index names its table by the attribute, and not by the stored name.
@@ -347,6 +358,7 @@ def _inspect(kind: type[Machine]) -> Shape:
     for name, index in indexes.items():
         index.check(f"{kind.__name__}.{name}", tables)
 
+    # `drop` registers the dropped fields of records with their types. Whole fields remain here.
     drops = [name for name in kind.machine_drops if not state.drop(name)]
     steps = _steps(kind, state.names, drops)
     for step, advice in _repeated_steps(kind, state.names.values()):
@@ -357,9 +369,10 @@ def _inspect(kind: type[Machine]) -> Shape:
             advice,
         )
 
-    # All checks have passed, so the class can get its descriptors.
-    # Class attributes without an annotation, such as `count = 0`, become fields too.
+    # A class attribute without an annotation, such as `count = 0`, becomes a field too if its value
+    # is immutable and can be stored. The set has the names that are already taken.
     implicit = implicit_fields(kind, {*hints, *base, *state.names.values(), "_shape"})
+    # All checks have passed, so the class can get its descriptors.
     for name, place in (*state.places.items(), *implicit.items()):
         setattr(kind, name, place)
     return Shape(
@@ -403,8 +416,8 @@ class StateFields:
 
     def __init__(self, kind: type[Machine]) -> None:
         self._kind = kind
-        self.names: dict[str, str] = {}  # under which they are stored, by attribute
-        self.stated: dict[str, str] = {}
+        self.names: dict[str, str] = {}  # each attribute's stored name
+        self.stated: dict[str, str] = {}  # the reverse, only for those with `Stored(name=...)`
         self.tables: dict[str, tuple[ValueType, ValueType]] = {}
         self.fields = {VERSION: ValueType(int, kind.__name__)} if kind.machine_version else {}
         self.defaults: dict[str, Any] = {}
@@ -417,6 +430,7 @@ class StateFields:
         """Add a field. `annotated` is its type with the metadata."""
         kind = self._kind
         origin = get_origin(hint)
+        # `stored` is the annotation's `Stored(...)`, or None.
         (annotated, stored) = split(annotated)
         where = f"{kind.__name__}.{attribute}"
         default = _default(kind, attribute)
@@ -439,7 +453,8 @@ class StateFields:
         if Index in (hint, origin):
             raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
         if Timers in (hint, origin):
-            # Timers are a table, with a hidden write of the same name that runs them.
+            # Timers are a table, with a hidden write of the same name that runs them. That write
+            # has neither `waits` nor `grows`, whatever the options of the timer's command are.
             if default is not NO_DEFAULT:
                 raise ConfigError(f"{where}: timers need no default; set them in a write")
             self.tables[name] = ValueType(str, where), ValueType(Timer, where)
@@ -451,7 +466,6 @@ class StateFields:
             _, values = self.tables[name] = _table(kind, attribute, hint, annotated)
             self.table_classes[name] = _table_class(where, origin or hint, default, values)
         else:
-            # `bind` fills in the type variables of a generic base class.
             full = bind(annotated, kind, attribute)
             self.fields[name] = ValueType(
                 bind(hint, kind, attribute), where, hint, full, scope=scope_of(kind, attribute)
@@ -522,8 +536,7 @@ def _table(
     where = f"{kind.__name__}.{name}"
     if get_origin(annotated) is Annotated:
         annotated, *metadata = get_args(annotated)
-        # Items are stored one by one, so a constraint on the whole dict, like `MaxLen`, is never
-        # run.
+        # Items are stored one by one, so nothing checks a constraint like `MaxLen` on the dict.
         if check_of(dict, metadata, is_argument=False):
             logger.warning("%s: only constraints on its keys and values are checked", where)
 
@@ -539,12 +552,13 @@ def _table(
     keys = form_of(bare_types[0], full_types[0], f"{where}, its keys")
     values = form_of(bare_types[1], full_types[1], where)
 
-    # Of the types that msgspec does not know, only immutable ones without parts can be keys, such
-    # as `Path`.
+    # A *foreign* type is one that msgspec does not know. It can be a key only if it has no parts
+    # (its codec is `Custom`) and is immutable, like `Path`.
     if keys.traits.is_foreign and not (isinstance(keys.codec, Custom) and keys.is_frozen):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
-    # `stated` lists the fields with a `Stored(name=...)`. An item is found by the text of its key,
-    # which includes the names of the key's fields.
+    # `traits.stated` lists the key's fields with a `Stored(name=...)`. An item is found by the text
+    # of its key, which includes the names of those fields. With other names, a lookup would miss
+    # the stored item.
     if keys.traits.stated:
         raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
 
@@ -604,11 +618,15 @@ def _converters(kind: type[Machine]) -> Iterator[tuple[str, Converter]]:
     own = [cls for cls in kind.__mro__ if cls not in earlier] if version > 1 else [kind]
 
     for name, member in ChainMap(*map(dict, map(vars, own))).items():
+        # A bare `@converts` takes the function for the field's name, and so leaves its decorator, a
+        # `partial`, in the class.
         if isinstance(member, partial) and member.func is Converter:
             raise ConfigError(f'{kind.__name__}.{name} names no field, as in @converts("seats")')
         if isinstance(member, staticmethod | classmethod | FunctionType):
             member = inspect.unwrap(member)  # type: ignore[arg-type]  # a decorator above ours
         if isinstance(member, Converter):
+            # A migration's plan reports the converters in `unclaimed` as never running. One under
+            # another decorator is still in that set, since its `__set_name__` was not called.
             Converter.unclaimed.discard(member)
             yield name, member
 
@@ -934,4 +952,5 @@ def _skipped(kind: type[Machine], name: str) -> tuple[range, ...]:
         method = shape_of(cls).methods.get(name)
         if method and method.serves(last):
             last = max(last, cls.machine_version)
+    # The base may have inherited the command too, with gaps of its own.
     return *_skipped(base, name), range(last + 1, kind.machine_version)

@@ -28,6 +28,10 @@ find the timers that the release could not run.
 `store.wall_ms` is the calendar time of the running command, and `store.now_ms` is its time by the
 log's steady clock. Holds are replicated outside the table. `holds_of` returns their names, among
 which ALL stands for a hold on every timer.
+
+A `method` is the `shape.Method` that describes a write. Its `forms` are the types of its
+parameters, and `least` is the number of arguments that it needs. In this module, `words` are only
+the arguments, without the name. A codec *lowers* a value to data, and *lifts* data to a value.
 """
 
 from __future__ import annotations
@@ -193,8 +197,9 @@ class TimerTable(StoredDict):
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
         """Encode an item. A write may have edited the timer in place, so its time is checked."""
-        # Only a write that runs ahead of the log, on the leader, has an overlay. Other writes run
-        # on every node, as in an old log, and must not be refused by a check that older nodes lack.
+        # The table has an `overlay` while the leader runs a write whose changes it will log, so
+        # that one node decides. Other writes run on every node, as in an old log. If we refused one
+        # that an older node accepts, the two nodes' states would differ.
         if self.overlay is not None and isinstance(value, Timer):
             _check_due(value)
         return super().kept(form, name, value, before)
@@ -231,6 +236,9 @@ class TimerTable(StoredDict):
         def set_timer(*args: Any, **kwargs: Any) -> None:
             method = self._writer(command)
             transaction = self.transaction
+            # Omitted arguments are usually not stored, and get the defaults of the release that
+            # runs the timer. But with `is_stored`, a call that skips a parameter or passes a
+            # keyword-only one stores all defaults.
             words = method.words(args, kwargs, is_stored=True)[1:]
             self._arguments(command, words)  # a mistake shows now, and not when the timer is due
 
@@ -259,6 +267,7 @@ class TimerTable(StoredDict):
     def _writer(self, command: str) -> Any:
         """Return a write's `Method`, with the codecs that all nodes know at the cluster's level."""
         # `transaction.rules` may be out of date, since migrations call this between commands too.
+        # `writer_of` returns the form itself, unless older nodes need an earlier encoding.
         rules = self.transaction.current_rules()
         method = self._writes[command]
         is_current = all(rules.writer_of(form) is form for form in method.forms)
@@ -291,6 +300,7 @@ class TimerTable(StoredDict):
         ]
 
         for form, at in _with_records(method, words):
+            # This yields each record in the argument, at any depth, with its data and its codec.
             for record in records_in(form.codec, words[at], values[at]):
                 _refuse_renamed(method.name, record)
         return values
@@ -311,8 +321,9 @@ class TimerTable(StoredDict):
         words = [*timer.arguments]
         forms = self._writer(timer.command).forms
         for at, word in enumerate(words):
-            # Lowering turns objects into data, and translates an old enum's member by its name.
-            # Surplus arguments belong to `*args`, whose form is the last one.
+            # A converter may mix objects with the plain data that it was given, and CONVERTED_CALL
+            # lets the form's codec, `root`, take both. An old enum's member is translated by its
+            # name. Surplus arguments belong to `*args`, whose form is the last one.
             if forms and word is not None:
                 words[at] = plain(forms[min(at, len(forms) - 1)].root.lower(word, CONVERTED_CALL))
         timer, words = replace(timer, arguments=words), decode(encode(words))
@@ -560,13 +571,15 @@ def _refuse_renamed(command: str, record: Record) -> None:
     """
     given = record.codec.by_name(record.data)
     codec = record.codec
-    # A field has an `own_name` only if it is annotated with `Stored(name=...)`.
+    # `codec.fields` pairs each field with the codec of its value. A field has an `own_name` only if
+    # it is annotated with `Stored(name=...)`.
     lacking = [
         pair for pair in codec.fields if not (pair[0].stored_name in given or pair[0].own_name)
     ]
     for (name, data), (field, inner) in product(record.unknown.items(), lacking):
         with suppress(msgspec.ValidationError):
-            # This raises, and so moves on to the next pair, unless the data fit the absent field.
+            # STORE checks types strictly. So this raises, and moves on to the next pair, unless the
+            # data fit the absent field.
             inner.lift(decode(encode(data)), STORE)
             raise CommandError(
                 f"{command} got a {codec.cls.__name__} with {name!r}, but without {field.name!r}. "
@@ -591,5 +604,5 @@ def firing(field: str) -> Callable[..., bool]:
 
 
 def _ms(time: datetime) -> int:
-    """Rounded up, so that no timer runs early."""
+    """Return the milliseconds since 1970, rounded up so that no timer runs early."""
     return -((EPOCH - time) // MILLISECOND)
