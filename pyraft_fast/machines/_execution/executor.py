@@ -69,7 +69,8 @@ from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import as_data
 
 # A `PackedAnswer` is an answer that is already msgpack. It has only values that the Redis protocol
-# can carry, so up to this size it needs no check.
+# can carry, but its reply could exceed REPLY_BYTES_MAX. Up to this size, it is far below that
+# limit, so we skip the check.
 SENDABLE_BYTES: Final = 1 << 20
 # `capture` adds this to its count of calls. The count in the pipeline never gets so high.
 CAPTURED_CALLS_FIRST: Final = 1 << 62
@@ -88,7 +89,7 @@ class MachineExecutor(Executor):
     returns the object that runs migrations, which is built from this executor and so comes later.
 
     The base class has the attributes that the server reads: `schema_checksums`, `timer_writes`,
-    `idle` and `guard`.
+    `guard`, and `idle`, which names the writes whose last call on this node changed nothing.
     """
 
     def __init__(
@@ -113,7 +114,7 @@ class MachineExecutor(Executor):
         self._has_met_unknown = False
 
     def add_machine(self, timer_writes: Iterable[str]) -> None:
-        """Register a version of a machine, with the hidden writes that run its timers."""
+        """Register the hidden writes that run a machine's timers, and enable the pipeline."""
         self.timer_writes.update(timer_writes)
 
         # Batches go to the leader's pipeline only if this dict has an item. A migration's step, the
@@ -307,8 +308,9 @@ class MachineExecutor(Executor):
         store_name = change.store_name
         self._store_through(StoreView(store_name, self._transaction), change)
         if store_name.endswith(SPARE):
-            # A migration keeps converted values in a spare store, which hide those of the table
-            # itself. So the table's indexes have to look at these items again.
+            # A migration keeps a table's converted values in a spare store, which has no view. A
+            # value there hides the one in the table, so a write to the item also deletes it. That
+            # changes the visible value, and the table's indexes have to look at it again.
             for derived in self._transaction.views.get(store_name.removesuffix(SPARE), ()):
                 derived.update(change.items)
 
@@ -336,8 +338,10 @@ class MachineExecutor(Executor):
             if change.deadlines:
                 view.deadlines.update(change.deadlines)
 
-            if change.deadlines or view.ends:  # `ends` are the deadlines in the store
-                databases.enter(change.store_name)  # sets the store's clock to the entry's time
+            # Each store has its own copy of the log's time, which `enter` updates before it returns
+            # the store. The time matters only for deadlines, new or stored (`ends`).
+            if change.deadlines or view.ends:
+                databases.enter(change.store_name)
 
             # Nodes compare digests of some entries' changes, to detect that they have diverged.
             # `databases.change` adds this change to the digest.
@@ -398,14 +402,14 @@ class MachineExecutor(Executor):
         wait = result.logged_wait()
         find = self.writes.get(unpinned(words[0].lower()))
 
-        # A write may consume the item that it has waited for, so waking all callers for one new job
-        # would make all but one block again. Callers with the same `share` compete for the same
-        # items, and are woken one at a time; the True below asks for that. They have either sent
-        # the same words, or named the same `line` in `self.wait`.
-        #
-        # After a change, the server calls `room` to learn whether to wake one. If this program
-        # lacks the write, we cannot try it first, so `anything` wakes a caller at every change.
+        # After a change, the server calls `room` to learn whether to wake a caller. If this program
+        # lacks the write, we cannot try it first, so `anything` wakes one at every change.
         room = anything if find is None else partial(self._room, find, words)
+
+        # A write may consume the item that it has waited for, so waking all callers for one new job
+        # would make all but one block again. The True below has callers with the same `share` woken
+        # one at a time. By default, those are the ones that sent the same words. A method can group
+        # other competing calls by passing a common name, the `line`, to `Machine.wait`.
         share = wait.line or str(words)
         return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), True, room, share)
 
@@ -451,12 +455,11 @@ def _removes_all(overlay: Overlay, change: StoreChange) -> bool:
     if overlay.count() > len(change.removed):
         return False
     overlay.walk()  # the result now depends on all items, and holds only until one expires
-    # False only chooses the order of the names, oldest first.
     return all(map(change.removed.__contains__, overlay.names(False)))
 
 
 def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Stored]:
-    """The items, with a patch in place of each long value that replaces another."""
+    """The items, with a *patch*, the difference from the old value, in place of each long one."""
     patched = items
     for name, stored in items.items():
         is_patchable = type(stored) is bytes or type(stored) is str

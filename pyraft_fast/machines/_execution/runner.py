@@ -208,7 +208,8 @@ class CommandRun:
 
     def call(self, words: Words) -> Any:
         """Call the method, in a context that is the same in every thread."""
-        # A computed write runs on one node only, so it may generate a default itself.
+        # A computed write runs on one node only, so it may make up an argument's generated default
+        # itself. Reads have no `screen`.
         if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words, self.transaction.rules)
 
@@ -239,9 +240,10 @@ class CommandRun:
         if not self.transaction.is_write:
             self._check_bindings(self.fields)
 
-        # The method may have caught the exception that was to make it wait or try again. We raise
-        # it anyway, or half a write would be stored. A caught wait is raised again only in a
-        # computed write, and a caught TryAgain in any command.
+        # The method may have caught the exception that was to make it wait or try again, so the
+        # transaction keeps that in `waited`. We raise a wait again only in a computed write, which
+        # would otherwise log half its changes. We raise a TryAgain again in any command, since even
+        # a read could have taken an unreadable item for a missing one.
         waited = self.transaction.waited
         if waited is not None and (
             self.transaction.captured is not None or type(waited) is TryAgain
@@ -280,6 +282,7 @@ class CommandRun:
             # The answer is encoded first, so that a write changes nothing if that fails. A string
             # or None is plain data already.
             if not (type(value) is str or value is None):
+                # `_packed` gives None if it cannot be used, and `answer` then makes plain data.
                 value = self._packed(value) or self.answer(value)
 
             has_changes = transaction.settle()  # encodes the fetched values, to find changes
@@ -311,7 +314,11 @@ class CommandRun:
         return self.form.pack_reply(value)
 
     def _check_bindings(self, bindings: list[Any]) -> None:
-        """Raise CommandError after `cls.orders = []` or `vars(self).update(saved)`."""
+        """Undo a `cls.orders = []` or `vars(self).update(saved)`, and raise CommandError.
+
+        If one of `bindings` has changed, we restore all those of the machine. A class attribute
+        without an annotation may be meant as a local counter, so it only gets a warning.
+        """
         for _, space, name, value in bindings:
             if (space[name] if name in space else MISSING) is not value:  # noqa: SIM401  # faster
                 refuse_rebound(self.bindings, self.name)
@@ -344,7 +351,7 @@ class CommandRun:
         finally:
             transaction.is_open = False
             transaction.end()
-        return self.dry_run(words)
+        return self.dry_run(words)  # again, now with the event loop
 
     def read(self, words: Words) -> Any:
         """Run the command as a read. Changes to its decoded copies are discarded."""
@@ -364,6 +371,8 @@ class CommandRun:
                 if source is PROGRAM:
                     return self._hand_over(self.form, [self.call(words)])
                 value = self.call(words)
+                # `encode_reply` gives None if the type has no records, or if the value might not be
+                # decoded to an equal one.
                 return self.form.encode_reply(value) or self.answer(value)
             return self.answer(self.call(words))
         except NothingYet as nothing:
@@ -374,7 +383,7 @@ class CommandRun:
         finally:
             # Unlike `write`, we need not reset `is_open` first: `begin` tolerates an open read.
             transaction.end()
-        return self.read(words)
+        return self.read(words)  # again, now with the event loop
 
     def _grant_loop(self, error: RuntimeError) -> bool:
         """If `error` says that the method misses the loop that we hid, show it that from now on.
@@ -403,7 +412,7 @@ class CommandRun:
         """
         if form.root.fits(holder[0]):  # it has exactly the declared classes
             self.transaction.end()  # this releases the values that the read has fetched
-            if form.is_simple:
+            if form.is_simple:  # an immutable scalar, which is safe to share
                 return holder[0]
             if is_unshared(holder, form.classes):
                 return Unshared(holder[0])  # tells the node that it need not copy it
@@ -415,8 +424,9 @@ class VersionSwitch:
 
     During an upgrade, a program has classes for several versions of a machine. The replicated
     *catalog* says which of them matches the stored state. `arguments_min` has the number of
-    arguments that each version needs. `check_count(version, words)` raises if a call is meant for a
-    later version.
+    arguments that each version needs. `check_count(version, words)` raises TryAgain if a call has
+    too many arguments for `version` but not for the newest one, since it will work after the
+    migration.
     """
 
     def __init__(

@@ -201,7 +201,10 @@ class Feed:
     # From the node
 
     def replaced(self) -> None:
-        """The data were replaced, so every reader must start over with the whole state."""
+        """Make every reader start over with the whole state.
+
+        A snapshot or a migration, for example, changes the data without reporting each item.
+        """
         self._records.clear()
         self._frozen.clear()
         self._bytes = 0
@@ -255,10 +258,11 @@ class Feed:
         fields = machine._fields
         tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
         if VERSION in fields.changes:
-            # The machine's version is not stored yet, so this read has set it as a change of its
-            # own, which is never committed. A copy of the stores would lack the read's changes, so
-            # we fetch the values through the machine. `before` is None for a field with neither a
-            # value nor a default.
+            # The catalog has no version for this machine yet, so this read has set VERSION itself.
+            # At the level of old logs, it may also have run the class's `migrate`. A read's changes
+            # are never committed, so a copy of the stores would show the unmigrated state. We
+            # therefore fetch the values through the machine. `before` is None for a field with
+            # neither a value nor a default.
             names = [name for name in fields.forms if fields.before(name) is not None]
             attributes = [field_of(fields, name) for name in names if name != VERSION]
             whole.values = {name: getattr(machine, name) for name in attributes}
@@ -326,7 +330,7 @@ def _size(stored: Any) -> int:
 
 
 def field_of(view: StoreView, name: str) -> str:
-    """The field of a machine that an item belongs to."""
+    """The machine's attribute that an item belongs to. For a table, `name` does not matter."""
     if isinstance(view, StoredDict):
         return view.attribute
     return view.attributes.get(name, name) if isinstance(view, StoredFields) else name

@@ -55,8 +55,9 @@ ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})
 NUMERALS: Final = (Number, IPv4Address, IPv4Network, IPv6Address, IPv6Network)
 # A cursor names the class of each value, and may name only these.
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
-# For each kind of field, a value as `comparable` would give it. The first byte of its sort key is
-# the one that a bound for that field must have. Kinds that are not listed sort as strings.
+# For each kind of field, a value as `comparable` would give it. That function turns a UUID into an
+# int, and a datetime into the time since the epoch. The sort key of a bound must begin with the
+# same byte as that of the example. Kinds that are not listed sort as strings.
 EXAMPLES: Final[dict[type, Any]] = {
     **dict.fromkeys((int, bool, kinds.DecimalType, kinds.UUIDType), 0),
     **dict.fromkeys((kinds.DateTimeType, kinds.TimeDeltaType), timedelta()),
@@ -141,6 +142,7 @@ class Column:
         return isinstance(bound, NUMERALS) or (isinstance(cls, type) and issubclass(cls, NUMERALS))
 
     def _comparable(self, value: Any) -> Any:
+        """Convert a value of the column's foreign class to the int or str by which it sorts."""
         if self._foreign is None or value is None:
             return None
         if _is_integer(self._foreign):
@@ -248,6 +250,7 @@ def watched_fields(paths: list[tuple[tuple[str, ...], int]]) -> dict[str, Any] |
     fields = {}
     for name in {path[0] for path, _ in paths}:
         rests = [(path[1:], bit) for path, bit in paths if path[0] == name]
+        # The set counts each bit once, so the sum is their bitwise or.
         fields[sys.intern(name)] = sum({bit for _, bit in rests}), watched_fields(rests)
     return fields
 
@@ -316,7 +319,10 @@ class Layout:
     def gap_of(self, part: Any) -> Gap | None:
         """Return an unreadable item's `Gap`, or None if all fields of this index are readable.
 
-        `part` has the item's indexed fields, with `...` for each that could not be decoded.
+        `part` has the item's indexed fields, with `...` for each that could not be decoded. Only
+        top-level fields are decoded one by one, so "address.city" is unknown if `address` is. A
+        property is always unknown, since it needs the whole value. If `part` is not a dict, we
+        know none of the fields.
         """
         if type(part) is not dict:
             return Gap(b"", 0, is_label=False)
@@ -349,7 +355,9 @@ class Layout:
 def _plain_names(codec: Codec, columns: list[Column]) -> tuple[bytes, ...] | None:
     """The columns' encoded names, if all are fields of a record that take an int or a str.
 
-    The sort keys of such fields can be cut from the stored bytes, without decoding them.
+    The sort keys of such fields can be cut from the stored bytes, without decoding them. The
+    field may allow other types too, since `stored_fields_key` checks each value. It gives None
+    unless that is an unsigned 32-bit int or a short ASCII string, and the item is then decoded.
     """
     if not isinstance(codec, RecordCodec) or codec.is_array:
         return None

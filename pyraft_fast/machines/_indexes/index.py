@@ -139,7 +139,7 @@ class Index(Generic[V]):
             super().__setattr__(name, value)
 
     def __bool__(self) -> bool:
-        """Whether a subscript has selected any item."""
+        """Whether a subscript has selected any item. An index without one is always true."""
         return not self._equal or bool(self.keys(limit=1))
 
     @_warning_of_lone_bound
@@ -253,6 +253,7 @@ class Index(Generic[V]):
         if self.table not in tables:
             raise ConfigError(f"{where}: the machine has no dict called {self.table!r}")
         try:
+            # Each table has the types of its keys and of its values. `Layout` checks the fields.
             Layout(tables[self.table][1], self.fields)
         except TypeError as error:
             raise ConfigError(f"{where}: {error}") from None
@@ -286,13 +287,19 @@ class Order:
 
     @property
     def is_replayed(self) -> bool:
-        """Whether the running write must act as it did in an earlier release."""
+        """Whether every node runs this write, and some may lack our checks for misleading queries.
+
+        We must then skip those checks too. Otherwise the write would fail here and succeed on a
+        node with an earlier release, and their states would diverge.
+        """
         return self.indexer.is_replayed()
 
     def fields_for_get(self) -> int:
         """Return the length of the longest tuple for which `Index.get` runs a query.
 
-        At levels without key ranges, `get((1, 2))` on an index by key must give None, not raise.
+        A write that every node runs may select from an index by key only once the cluster's level
+        allows that. Until then, such a query raises TypeError, but `get((1, 2))` must give None, as
+        on nodes with an earlier release. Returning 1 makes `get` stop before the query.
         """
         if self.entries.layout.is_by_key and not self.indexer.has_key_ranges():
             return 1
@@ -305,7 +312,7 @@ class Order:
             logger.warning("%s %s", command, text)
 
     def warn_lone_bound(self, method: str) -> None:
-        """Log, once for each command, that a query with one positional value is a range."""
+        """Log, once for each command's name, that a query with one positional value is a range."""
         name = self.entries.name
         self._warn(
             f"calls {name}.{method}(value), which also selects all greater values. For that value "
@@ -359,7 +366,11 @@ class Order:
         self.indexer.update(names)
 
     def duplicates(self) -> Iterator[tuple[Any, Any]]:
-        """The keys of neighbours that have equal fields. Call it inside a command."""
+        """Yield the keys of neighbouring items with equal fields. Call it inside a command.
+
+        Even a unique index can have some, if they were stored before it was declared. We look only
+        at the stored entries, without any uncommitted changes.
+        """
         self.indexer.table.walk()
         self.indexer.prepare(self.entries)
         # The range ends before the entries with a None, which never count as duplicates.

@@ -159,6 +159,8 @@ class Indexer(View):
         part = projection(self.table.form.codec, paths)
         self._projection = part
         self._picked_names = None
+        # A property needs the whole value. A *simple* value, such as an int, is stored as it is, so
+        # it has no fields to skip.
         self._reads_all = bool(self._paths) or self.table.form.is_simple
         # The projection of a record with named fields reads into a dict. Only then can we cut
         # single fields out of the bytes.
@@ -184,7 +186,8 @@ class Indexer(View):
         """Add these items with a sample sort, since one large sort would stall the node.
 
         We first insert a sample. Its pages then serve as buckets, which collect the other entries
-        unsorted. Finally each step sorts one bucket.
+        unsorted. Finally each step sorts one bucket. No entry is removed meanwhile, since `View`
+        holds back the changed items until this method has finished.
         """
         yield from super()._build(names[::SAMPLE_STRIDE])
         del names[::SAMPLE_STRIDE]
@@ -349,6 +352,8 @@ class Indexer(View):
         if overlay is None or not overlay.items:
             return index.sorted
 
+        # The overlay drops a subscriber that lags too far behind. We then start a new layer, for
+        # which `subscribe` gives us the names of all items in flight.
         if layer is None or not overlay.is_subscribed(index, layer.unseen):
             layer = index.in_flight = Layer(index.sorted)
             layer.unseen = overlay.subscribe(index)
@@ -439,7 +444,11 @@ class Indexer(View):
                 self.is_ready = False
 
     def is_replayed(self) -> bool:
-        """Whether the running write must query as loosely as it did in an earlier release."""
+        """Whether every node runs this write, at a level that has the earlier rules for queries.
+
+        Some nodes may then have an earlier release. The write must succeed or fail here exactly as
+        it does there, or the states would diverge.
+        """
         transaction = self.table.transaction
         return not transaction.rules.has_exact_queries and transaction.is_replicated_write()
 
@@ -454,10 +463,12 @@ class Indexer(View):
         self._complete()
         self.is_ready = not self._incomplete and not any(other.gaps for other in self.indexes)
 
-        # At old levels, one unreadable item fails every query. Fetching it raises the error.
+        # In a replayed write, one unreadable item fails every query, whatever its range. Fetching
+        # the item raises the error. Other commands fail only if `check_gaps` finds it in range.
         if index.gaps and self.is_replayed():
             has_property = any(column.has_property for column in index.layout.columns)
-            # Below level 5, that holds only for an index over a property.
+            # In an old log, where `computes_writes` is false, only an index over a property fails.
+            # Other indexes leave the item out.
             if has_property or table.transaction.rules.computes_writes:
                 for name in index.gaps:
                     table.fetch(name)
@@ -506,7 +517,10 @@ class Indexer(View):
                 self._check_unique(index)
 
     def _failure(self, stored: Any) -> str:
-        """Why an indexed property fails for a stored value, or ""."""
+        """Why an indexed property fails for a stored value, or "".
+
+        A missing or unreadable value gives "", since no property can run on it.
+        """
         self._failures.clear()
         with suppress(msgspec.ValidationError):
             self.indexed_part(None if stored is None else self.table.form.fetch(stored))
@@ -522,8 +536,9 @@ class Indexer(View):
         owners: dict[bytes, list[str]] = {}  # the changed items, by the prefixes that they get
         for name, stored in changes.items():
             if stored is not None:
-                # During `migrate`, `prepare` raises for a table with more than `walk_max` items. So
-                # it must run whenever that limit is set, even if the indexes are ready.
+                # `walk_max` limits the size of the tables that a `migrate` may loop over, and using
+                # an index counts as a loop. For a larger table `prepare` raises, which moves the
+                # migration to a child process. So we call it then even if we are ready.
                 if not self.is_ready or table.transaction.walk_max:
                     self.prepare(index)
                 for prefix in index.layout.prefixes(self.part_of_stored(name, stored)):
@@ -544,6 +559,8 @@ class Indexer(View):
 
             # The error names the item that had these fields first, if there is one.
             for other in map(name_in, _all_between(entries, prefix, prefix + TOP)):
+                # The entries do not show this write's changes; `owners` covers those items. An
+                # expired item may still have its entries, but `was_there` is false for it.
                 if other not in changes and table.was_there(other):
                     raise self._duplicate_error(index, other)
             if len(names) > 1:
