@@ -170,9 +170,9 @@ class Machines:
             self._others[id(release.machine)] = OtherMachine(release.machine)
             for view in (release.machine._fields, *release.tables.values()):
                 self._views.setdefault(view.store_name, (lineage, {}))[1][release.version] = view
-                # Changes and expiries must go through the active version's view. With several
-                # versions, we have to look that up each time, so we replace the callback that
-                # `_make` has set.
+                # Changes and expiries must go through the active version's view. With one version,
+                # the executor can keep that view. With several, it asks `_find_view` each time, and
+                # so must the callback for expiries, which replaces the one that `_make` has set.
                 if len(releases) == 1:
                     self._executor.add_sole_view(view)
                 else:
@@ -367,7 +367,11 @@ class Machines:
         release = lineage.newest
 
         def admit(name: str) -> bool:
-            """Raise unless the newest class can read the state now. See `CommandRun`."""
+            """Raise unless the newest class can read the state now.
+
+            `CommandRun` calls this before `look`. After a success, it may skip the call until the
+            machine's catalog entry changes.
+            """
             if patience is not None and lineage.active < release.version:
                 machine.wait(*patience)  # raises NothingYet, which `waiting` turns into a `Wait`
             # `converting` names the tables whose converted items are not all in place yet.
@@ -381,7 +385,8 @@ class Machines:
             if patience is None and release.awaits_defaults():
                 raise TryAgain(f"{lineage.name} is still waiting for the default of a new field")
             # Until the catalog has an entry, each command notes its class's version in a hidden
-            # field. `stamp` returns whether it has set that field. A read never commits this.
+            # field, lest the data be taken for version 1. `stamp` returns whether it has set that
+            # field. A read never commits this.
             return lineage.stamp(release)
 
         # A command without parameters, whose result is passed on unencoded, and which may wait.

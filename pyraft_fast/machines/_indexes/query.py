@@ -78,7 +78,8 @@ class Query:
             # leading fields for which the query allows only one value.
             indexer.check_gaps(index, self._first, self._end, len(equal) + count_equal(low, high))
 
-        # The command's own changes come on top: a whole new dict, or changes to single items.
+        # The command's own changes come on top: a whole new dict, or changes to single items. A
+        # `held` value may have been changed in place. The same layer also hides expired items.
         assignments = table.transaction.assignments
         if assignments is not None and assignments.value_of(table) is not table:
             self._use_assigned(assignments.value_of(table))
@@ -105,8 +106,9 @@ class Query:
             self._set_name_range(equal or fields_of_bound(low), equal or fields_of_bound(high))
             return
 
-        # None sorts first, but "due until noon" must not include "never due". So if only `high` has
-        # the next field, we start at the byte for that field's kind, which comes after None.
+        # `take` merges both sequences so that None sorts first, but "due until noon" must not
+        # include "never due". So if only `high` has the next field, we start at the byte for that
+        # field's kind, which comes after None.
         if last.startswith(first):
             first = last[: len(first) + 1]
         self._first = first
@@ -117,6 +119,7 @@ class Query:
         if low == (None,):  # a subscript that equals no key
             self._first = self._end = b""
             return
+        # With an empty sort key, `entry_end` gives the entry that an item of this name would have.
         self._first = entry_end(b"", standard(comparable(low[0]))) if low else b""
         # A zero byte gives the very next byte string, so "ann" is included and "anna" is not.
         self._end = entry_end(b"", standard(comparable(high[0]))) + b"\0" if high else TOP
@@ -296,6 +299,7 @@ class Query:
                     own.hide_removed(self._index, layer, name)
                 layer.removed = set()  # an emptied set keeps its capacity, and is slow to walk
             if layer.has_due:
+                # This clears `has_due` only if it finds hiding the expired items worth the work.
                 own.hide_due(self._index, layer, self._count_unfiltered())
             if layer.has_due:  # hiding them would cost more than filtering this range
                 return len(self._entries(False, sys.maxsize))
@@ -341,7 +345,11 @@ class Query:
         return items, None
 
     def _cursor(self, entry: bytes, name: str) -> str:
-        """Return the cursor for an entry, with the fields as the running command sees them."""
+        """Return the cursor for an entry, with the fields as the running command sees them.
+
+        `part` is the item's value as far as the indexes need it. It must come from the layer that
+        made the entry, or the cursor would mark the item's earlier position.
+        """
         indexer = self._indexer
         table = self._table
         is_own = self._layer is not None and name in self._layer.items
@@ -356,7 +364,8 @@ class Query:
     def _skip(self, cursor: list[Any], reverse: bool) -> None:
         """Narrow the range to the entries that follow a cursor."""
         # Even with a None among the fields, the position has no leading TOP. `take` applies the
-        # range to both sequences of entries, and merges them without that byte.
+        # range to both sequences of entries, and merges them without that byte. `place` gives the
+        # fields' sort keys, and `end_of` the rest of an entry, so the item need not exist any more.
         *fields, name = cursor
         entry = self._index.layout.place(fields) + self._indexer.end_of(name)
         if reverse:

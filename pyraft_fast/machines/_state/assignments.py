@@ -35,8 +35,8 @@ class AssignedDict:
         return getattr(self.plain, name)
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        # Any other object is a new item, which does not inherit the expiry. Unlike in a stored
-        # table (`expiry.keeps_expiry`), that includes the result of `+= 1`.
+        # Only the object that is already there keeps its expiry, as after `+=` on a list. So `+= 1`
+        # removes the expiry here, although it would keep it in a stored table.
         if self.ttls and self.plain.get(key) is not value:
             self.ttls.pop(key, None)
         self.plain[key] = value
@@ -142,7 +142,8 @@ class Assignments:
         for table, attributes, name in self._places.values():
             value = attributes[name]
             # After `self.a = self.b`, Python would show a change to one in both. Two stores cannot
-            # do that, so each dict may end up under only one attribute, its owner.
+            # do that, so each dict may end up under only one attribute, its owner. A stored table
+            # that its own attribute still names is taken; after a swap, it is free.
             is_table_in_use = isinstance(value, StoredDict) and self.value_of(value) is value
             owner = value if is_table_in_use else owners.setdefault(id(_unwrapped(value)), table)
             if owner is not table:
@@ -209,7 +210,7 @@ def assign_table(machine: StateOwner, name: str, value: Any) -> None:
 def _adopt(table: StoredDict, value: Any) -> Any:
     """Return the object that a table's attribute names once `value` is assigned to it.
 
-    It has the declared kind of dict: a Counter field is still a Counter after `self.votes = {}`. A
+    That object has the declared kind of dict: a Counter stays a Counter after `self.votes = {}`. A
     value of that kind is not copied, so the command's other references to it stay valid.
     """
     if isinstance(value, StoredDict | AssignedDict):

@@ -29,7 +29,7 @@ from pyraft_fast._native._keyspace import get_untracked
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
 
-# A subscriber may lag behind by twice the number of items in flight, plus this many.
+# A subscriber is dropped once its unseen names exceed twice the items in flight, plus this many.
 UNSEEN_SPARE: Final = 64
 NEAR_MS: Final = 1000  # while a deadline is this close, each batch looks at all items in flight
 
@@ -58,6 +58,7 @@ class Overlay:
         # No changed item has an earlier deadline, here or in the store. 0 if none has any.
         self.earliest_ms = 0
         self._is_near = False  # whether `earliest_ms` was within NEAR_MS at the last batch
+        # After a batch, `in_flight` combines the next two from all overlays, for the log entry.
         self.is_timed = False  # whether this batch has dealt with any deadline
         self.until_ms = 0  # the earliest deadline of a live item that was looked at
         # The items that have got a deadline since the last `walk`. It is None until the batch has
@@ -78,7 +79,8 @@ class Overlay:
 
         # Items expire without a call that would notify us, so the count in `growth` may be stale
         # near a deadline. That deadline may also be gone, since `retire` leaves `earliest_ms` as it
-        # is. So we compute both afresh.
+        # is. So we compute both afresh. `_is_near` repeats this once more after the last near
+        # batch.
         if self._is_near or self._has_near_deadline():
             self._unseen.pop(None, None)  # `growth` starts over
             self.earliest_ms = 0
@@ -111,6 +113,7 @@ class Overlay:
             others = self._add_removals(changes, removed)
 
         for name, stored in others.items():
+            # An expired item counts as new, even if the store still has it at its old position.
             if self.find(name) is None or name in removed:
                 self.moved[name] = changes
                 self.appended.pop(name, None)
@@ -152,7 +155,11 @@ class Overlay:
         return kept
 
     def retire(self, changes: dict[str, Any], deadlines: dict[str, Any]) -> None:
-        """Forget the oldest call's changes, which are in the store now."""
+        """Forget the oldest call's changes, which are in the store now.
+
+        Pass the same `changes` object as to `add`. Call `begin_batch` before the next `walk`, since
+        `_unwalked` may name deadlines that are dropped here.
+        """
         for name in changes:
             if self.moved.get(name) is changes:
                 del self.moved[name]

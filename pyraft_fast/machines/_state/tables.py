@@ -16,9 +16,7 @@ These fields of `StoreView` describe the running command:
 - `removed` names each item that the command has removed, even if it has set that item again.
 - `deadlines` has the deadlines that the command has set, while `ends` has those in the store.
 - `updated` names the items that the command has read with `[]`, `get` or `setdefault` while the
-  table had any deadline. Replacing such an item's number keeps its deadline, as in `hits[ip] += 1`,
-  whereas an assignment without a read removes the deadline. `items()` counts as reading every item,
-  but `in`, `keys()` and `values()` do not count. `_note_read` has the exceptions of earlier levels.
+  table had any deadline. `_assign_expiring` uses it to tell `hits[ip] += 1` from `hits[ip] = 1`.
 
 If the command may block, `transaction.looks` collects the items that it has read, so that a change
 to one wakes it. There, `self.key` stands for the whole machine.
@@ -31,6 +29,10 @@ The keys' form, `names`, converts in both directions with `name(key)` and `key(n
 `root.fits(key)` tells whether a key has exactly the declared classes, and `classes` lists the
 records in its type. The rule `has_exact_values` is False at early levels, at which we must treat
 keys as earlier releases did.
+
+`misread` is empty except while `migrate` runs. If a table was stored with a type that the new class
+would misread, it maps the store's name to the reasons. `migrate` may then replace the stored items,
+but fails if it decodes them.
 """
 
 from __future__ import annotations
@@ -115,6 +117,7 @@ class StoredFields(StoreView):
         self.defaults = defaults  # as they are stored
         # The machine's attributes by their stored names, where the two differ.
         self.attributes: dict[str, str] = {}
+        # This is an attribute so that `_legacy` can replace it together with `codecs`.
         self.default_of: Callable[[str], Any] = self._default_of
         self._long_fields: set[str] = set()  # the fields whose growth we have warned about
 
@@ -142,9 +145,9 @@ class StoredFields(StoreView):
     def set_field(self, name: str, value: Any) -> None:
         """Set a field.
 
-        None is stored, but also noted in `removed`. So if the write assigns a record afterwards,
-        that record does not inherit the unknown fields of the old one. Only a write with an
-        overlay tracks unknown fields.
+        An assigned record inherits the unknown fields of the stored one, unless the field's name is
+        in `removed`. Assigning None puts it there, so `self.lead = None; self.lead = User()`
+        inherits nothing. Only a write with an overlay tracks unknown fields.
         """
         self.assign(name, value)
         if value is None and self.overlay is not None:
@@ -160,7 +163,8 @@ class StoredFields(StoreView):
                 raise AttributeError(f"{self.store_name}.{name} has no value yet, and no default")
             form = self.codecs[name]
             value = form.fetch(default)
-            # Hold the copy, so that `self.tags.append(...)` on a default is stored too.
+            # Hold the copy, so that `self.tags.append(...)` on a default is stored too. The read of
+            # `open_snapshot` (`is_snapshot`) never ends, so it would never release its copies.
             if not form.is_fixed and not self.transaction.is_snapshot:
                 self.held[name] = value
         return value
@@ -187,10 +191,12 @@ class StoredDict(StoreView):
         self.may_change_keys = _may_change_keys(names)
 
         self.is_simple = form.is_simple
+        # `fetch` returns a stored value of this class without decoding it.
         self.simple_kind = form.kind if form.is_simple else None
         # The machine's attribute for this table.
         self.attribute = store_name.partition(".")[2]
-        # Values of this class need no check.
+        # If `is_simple`, `__setitem__` stores a `storable` value of this class unchecked. Unlike
+        # `simple_kind`, it is None for a type with constraints, which a write must check.
         self.kind = None if form.has_limits else form.kind
 
         # Equal keys may have different names, and `Spellings` then finds the one in use. With
@@ -210,7 +216,8 @@ class StoredDict(StoreView):
         # when one is added while `is_iterated` is set, and when the command ends.
         self.resizes = 0
         self.has_warned = False  # about a resize during a loop
-        # The items with a deadline that the command has assigned, without saying if it stays.
+        # The items that had a deadline when the command assigned them. `capture` warns about them.
+        # A call of `expire` or `set(keep_expiry=...)` states the expiry, and takes the item out.
         self.unstated: set[str] = set()
         self.warned_commands: set[str] = set()  # the commands that were warned about `unstated`
         self._has_long_items = False  # whether we have warned about a growing item
@@ -251,13 +258,9 @@ class StoredDict(StoreView):
                     is_legacy = not self.transaction.rules.has_exact_values
                     # This encodes the key only to check its constraints.
                     self.names.root.lower(key, LEGACY_STORE_LIMITED if is_legacy else STORE_LIMITED)
-                # The item must be found by the key that a loop decodes from `name`, so that key
-                # must give `name` again. Only keys with `has_spellings`, like Decimals, are exempt:
-                # `Spellings` matches them by a normalized text, in which 10.50 is 10.5. It cannot
-                # normalize a key with `has_changing_text`, and matches an old name only by decoding
-                # it and writing it again. So a new name of that kind must be stable. The last
-                # condition covers keys that have `Spellings` only for their sets, which we write in
-                # one fixed order.
+                # The key that a loop decodes from `name` must find the item, so it must give `name`
+                # again. Keys like Decimals are exempt, because `Spellings` finds 10.50 by 10.5. A
+                # key type that also `has_changing_text` is not exempt.
                 has_one_name = (
                     self.spellings is None
                     or self.names.traits.has_changing_text
@@ -345,7 +348,8 @@ class StoredDict(StoreView):
         kind = self.names.kind
         if self._is_plain_tuple(key):
             return self._name_of_plain(key)
-        # As in a dict, (1.0, 2.0) must find the key (1, 2), although its text differs.
+        # As in a dict, (1.0, 2.0) finds (1, 2), although its text differs. This holds at all
+        # levels.
         if type(key) is tuple and not self.names.root.fits(key):
             return self.name_of(_with_integers(key))
         if type(key) is float and not self.names.is_simple and not self.names.root.fits(key):
@@ -419,9 +423,11 @@ class StoredDict(StoreView):
     def _note_read(self, name: str, value: Any, is_get: bool) -> None:
         """Count a `get` or `setdefault` as a read, so that an assignment may keep the deadline.
 
-        `is_get` tells which of the two was called. At the newest level, both always count. At
-        earlier levels, a write that every node runs must decide as earlier releases did: reading a
-        text may not count, and in an old log only a `get` of a number does.
+        `is_get` tells which of the two was called. At the newest level, both count for any value,
+        as `[]` does at all levels. At earlier levels, a write that every node runs must decide as
+        earlier releases did. They also kept the deadline of a str, bytes or tuple that was
+        extended, but only if it was read with `[]`. In an old log, only a `get` of a number counts
+        here.
         """
         if self.transaction.rules.counts_as_read(self, value, is_get):
             self.updated.add(name)
@@ -449,7 +455,15 @@ class StoredDict(StoreView):
             self.assign(name, value)
 
     def _assign_expiring(self, name: str, value: Any) -> None:
-        """Assign to an item that has a deadline. `expiry` explains whether that deadline stays."""
+        """Assign to an item that has a deadline, and guess whether that deadline should stay.
+
+        As in Redis, an increment keeps it and a replacement removes it. So it stays only if the
+        command has read the item, and `keeps_expiry` finds one of two cases: both values are
+        numbers, dates or timedeltas (`hits[ip] += 1`), or they are the same mutable container
+        (`tags[id] += [tag]`). Assigning a text, bool, enum or record removes the deadline.
+
+        A loop over `items()` counts as reading every item. `in`, `keys()` and `values()` do not.
+        """
         # Earlier levels have their own rule, which gives True or False here. The newest gives None.
         overruled = self.transaction.rules.overrule_expiry(self, name, value)
         keep_expiry = False
@@ -543,7 +557,10 @@ class StoredDict(StoreView):
         return map(self.read_key, names)
 
     def _refuse_misread_key(self, name: str) -> str:
-        """Return `name`, but stop `migrate` if this key was stored with another type."""
+        """Return `name`, but stop `migrate` if the table's keys were stored with an unfit type.
+
+        We do not examine the key. It is trusted only if `migrate` has written the item itself.
+        """
         if name not in self.set_names and name not in self.changes:
             # Each reason begins with a path, which is like "orders.keys()" if it concerns the keys.
             for reason in self.misread[self.store_name]:
@@ -676,8 +693,7 @@ class StoredDict(StoreView):
         # The command's index queries and its savepoint must be told of each removal.
         if self.own_changes is not None or self.transaction.savepoint is not None:
             return True
-        # Both ways record the same removals. Still, the shortcut is confined to the write pipeline.
-        # Any other write runs on every node, and must act as earlier releases do.
+        # The shortcut is confined to the write pipeline, where one node decides for all.
         return self.overlay is None
 
     def copy(self) -> dict[Any, Any]:
@@ -715,7 +731,7 @@ class StoredDict(StoreView):
         self.unstated.discard(name)
 
     def capture(self, captured: list[StoreChange]) -> None:
-        """Also warn about an assignment that has decided an expiry, once per command name."""
+        """Also warn, once per command name, if we had to guess an assigned item's expiry."""
         StoreView.capture(self, captured)
         command = self.transaction.command
         if not self.unstated or command in self.warned_commands:
@@ -764,7 +780,7 @@ Table.register(StoredDict)
 
 
 def _may_change_keys(names: ValueType) -> bool:
-    """Whether two keys may have one name, as 7 and "7" do in `int | str`."""
+    """Whether a key may come back changed from its name: 7 and "7" share one in `int | str`."""
     traits = names.traits
     # A key that is a string is stored without quotes, so it can look like the JSON of another key.
     takes_any_text = traits.takes_text and StrType in traits.kinds and not traits.is_foreign

@@ -293,7 +293,8 @@ class MachineTransaction:
         outdate(self.store)
         for view in self.parts:
             if view.changes or view.deadlines:
-                # `change` also adds this store's changes to the digest that nodes compare.
+                # For a sample of the log's entries (`is_digesting`), nodes compare a digest of the
+                # changed data, to which `change` adds this store. It is separate from `outcome`.
                 if databases.is_digesting:
                     databases.change(view.store_name, self.command, view.put)
                 else:
@@ -396,13 +397,14 @@ class StoreView:
         self.changes: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
         self.removed: set[str] = set()  # even if set again, which moves an item to the end
-        # The items that it has read while the table had deadlines. Assigning a number to one of
-        # them keeps its deadline; see `tables`.
+        # The items that it has read while the table had deadlines. An update such as `+= 1` keeps
+        # their deadlines; `StoredDict._assign_expiring` has the whole rule.
         self.updated: set[str] = set()
 
         self.views = transaction.views.setdefault(store_name, [])
         self.conversion: ItemConversion | None = None  # while some items have an earlier type
-        # The items may lack a field whose default is generated; see `_versions.completion`.
+        # The items may lack a field whose default is generated. The leader stores those defaults
+        # between commands, and this stays set until the catalog says that all items have them.
         self.is_incomplete = False
         self.first_defaults: EarlierDefaults | None = None  # if this class has changed a default
         # A blocked caller that depends on all items waits on this key, which every change touches.
@@ -528,6 +530,7 @@ class StoreView:
 
         Raises TryAgain if this release cannot read the value, or not yet.
         """
+        # A value in `changes` was written by `migrate` itself, and so has the new type.
         if self.misread and name not in self.changes:
             for reason in self.misread.get(name) or self.misread.get(self.store_name) or []:
                 self.transaction.stop_migrate(Misread(reason))
@@ -540,6 +543,8 @@ class StoreView:
         except msgspec.ValidationError as error:
             raise self.transaction.deferred(self.unreadable(name, error)) from None
 
+        # The decoder has made up a default (`lacks_generated`). That matters only if the type has a
+        # generated one, and the leader has not yet stored it for all items.
         if notes.lacks_generated and self.is_incomplete and form.has_generated:
             savepoint = self.transaction.savepoint
             # Only a write in the pipeline stores the default that it has made up, and only for a
@@ -609,6 +614,8 @@ class StoreView:
 
         why = f"{item} is still waiting for the default of a new field"
         error = TryAgain(f"'{transaction.command}' was not executed: {why}")
+        # `default_writer` sends the default through the log. Without it, the caller must wait for
+        # the leader's pass over all items. A direct read may not change the writer's requests.
         if transaction.rules.stores_defaults_for_reads and transaction.default_writer is not None:
             if transaction.in_direct_read():
                 raise NeedsServingThread
@@ -666,6 +673,8 @@ class StoreView:
         if not self.transaction.may_change():
             raise self.transaction.refuse(f"{self.store_name}[{name!r}]")
 
+        # An empty field may change its type, but must stay empty until all nodes agree. `retyped`
+        # depends on this node's program, so it must not fail a write that every node runs.
         if self.retyped and self.overlay is not None and self.retyped & {name, self.store_name}:
             error = TryAgain(
                 f"'{self.transaction.command}' was not executed: this release has another type "
@@ -697,14 +706,16 @@ class StoreView:
 
     def _encode(self, form: ValueType, value: Any, before: Any) -> Any:
         """Encode a value by the rules of the cluster's level."""
-        # The last argument turns on the check of constraints. `keep_legacy` gives the encoding of
-        # earlier releases, which all nodes must use until the level has risen.
+        # The last argument turns on the check of constraints, which a read skips since it stores
+        # nothing. `keep_legacy` gives the encoding of earlier releases, which all nodes must use
+        # until the level has risen.
         if not self.transaction.rules.has_exact_values:
             return form.keep_legacy(value, before, self.transaction.is_write)
         return form.keep(value, before, self.transaction.is_write)
 
     def _encode_for_log(self, form: ValueType, name: str, value: Any, before: Any) -> Any:
         """Encode a value, and carry over the parts that only other releases can read."""
+        # Without `before`, the value was assigned, and may inherit the old item's unknown fields.
         if form.has_records and before is None and name not in self.removed:
             self._note_replaced(form, name)
 
@@ -759,6 +770,7 @@ class StoreView:
             form.fetch(stored, notes)
         except msgspec.ValidationError:  # an item that cannot be read can still be replaced
             return
+        # This `fetch` saves the old item's unknown fields, where `unknown.keep` will look for them.
         if notes.has_unknown or transaction.has_unknown:
             transaction.track_unknown().fetch((self.store_name, name), form, stored)
 
@@ -795,7 +807,8 @@ class StoreView:
             removed, self.removed = self.removed, set()
         captured.append(store_change(self.store_name, changes, deadlines, removed))
 
-        # A converted value that still waits in the spare store would hide the one written here.
+        # `found` prefers a converted value in the spare store, which would hide the one written
+        # here. So the same entry deletes these names there. A named store's `number` is its name.
         if self.conversion is not None and changes:
             captured.append(
                 store_change(str(self.conversion.spare.number), dict.fromkeys(changes), {}, ())
@@ -804,7 +817,9 @@ class StoreView:
     def take_cleared(self, kept: dict[str, Any]) -> None:
         """Prepare for `take`, if the log entry removes all items and then sets those in `kept`.
 
-        Flushing the store is fast, but the feed and blocked callers need each removed name.
+        We empty the store at once if the level allows it (`flushes_tables`). Otherwise, we list
+        each item as removed, for `take` to delete. The feed and blocked callers need that list even
+        after a flush.
         """
         transaction = self.transaction
         flushes = transaction.rules.flushes_tables
