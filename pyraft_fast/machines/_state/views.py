@@ -18,11 +18,13 @@ from pyraft_fast.machines._state.overlay import Overlay
 
 logger = get_logger(__name__)
 
-# These two are for conversions of tables. Their progress runs from 0 to END, which in old logs is a
-# cursor through the hashes of the names. READ_NAMES of those are hashed at a time.
+# Only migrations use these two. The progress of converting a table runs from 0 to END. In old logs
+# that number is a cursor through the hashes of the item names, and `_legacy` hashes READ_NAMES
+# names in one step.
 END: Final = 1 << 32
 READ_NAMES: Final = 1 << 14
-CACHED_ITEMS: Final = 64  # items that are prefetched into the CPU's cache together
+# An index's `_refresh` prefetches its items into the CPU's cache. A build passes this many at once.
+CACHED_ITEMS: Final = 64
 
 
 class View:
@@ -37,6 +39,8 @@ class View:
         self._is_started = False
         self._steps: Iterator[None] | None = None  # while it is being built
         self._missed: set[str] | None = None  # items that have changed meanwhile
+        # Code that changes the store calls `update` on each view in this list. All versions of the
+        # machine's class share the list, so it may also hold stopped views of other versions.
         table.views.append(self)
 
     def _clear(self) -> None:
@@ -56,7 +60,10 @@ class View:
         raise NotImplementedError
 
     def check(self) -> None:
-        """Raise CommandError if the table must not get the running write's changes."""
+        """Raise CommandError if the table must not get the running write's changes.
+
+        The transaction calls this once all changes are known, so that a unique index can refuse.
+        """
 
     def stop(self) -> None:
         """Follow the table no longer, since its contents were replaced."""
@@ -72,6 +79,8 @@ class View:
             if self.table.data:
                 self._missed = set()
                 self._steps = self._all_steps(self._missed)
+                # The node is not ready while `indexing` has an entry. It calls `_step` between
+                # commands, until that returns False.
                 jobs = self.table.store.background_jobs
                 jobs.indexing[self] = self.table.store_name
                 jobs.add(self._step)
@@ -105,7 +114,7 @@ class View:
             # A step yields None, so True means that the generator is exhausted.
             if self._steps is not None and next(self._steps, True):
                 self._end_steps()
-        except BaseException:  # the generator has ended, and the next command starts over
+        except BaseException:  # the generator has ended, so the next lookup must start over
             self.stop()
             raise
         finally:
@@ -138,6 +147,7 @@ class View:
             # `wake` is None if nothing runs background jobs, as in a migration's child process.
             if is_large and not table.transaction.is_write and table.store.background_jobs.wake:
                 error = TryAgain(f"this node is still indexing {table.store_name}")
+                # `deferred` makes the command fail even if the program catches the error.
                 raise table.transaction.deferred(error)
             while self._step():
                 continue
@@ -152,12 +162,14 @@ class Spellings(View):
 
     def __init__(self, table: Any) -> None:
         super().__init__(table)
-        # Spellings by canonical name, for the store, the running command and the changes in flight.
-        # The first leaves out the canonical spelling itself, which `find` always tries.
+        # These map a canonical name to its spellings in the store, in the running command and in
+        # the changes in flight. `_names` leaves out the canonical spelling, which `find` always
+        # tries. The table clears `asked` when a command ends.
         self._names: dict[str, tuple[str, ...]] = {}
         self.asked: dict[str, set[str]] = {}
         self._in_flight: dict[str, set[str]] = {}
-        # The overlay adds the names of changed items to this set, until we lag too far behind.
+        # At first this set has all names in flight, and the overlay adds each one that changes or
+        # leaves it. If the set grows too large, the overlay drops us, and `_follow` starts over.
         self._unseen: set[str] | None = None
         self._has_warned = False
 

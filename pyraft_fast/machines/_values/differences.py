@@ -76,10 +76,10 @@ class Comparison:
 
     def __init__(self, given: Any, back: Any, counts_set: bool = False) -> None:
         self.differences: list[Difference] = []
-        self.attributes: dict[Owner, list[Any]] = {}  # those that are not fields
+        self.attributes: dict[Owner, list[Any]] = {}
         self.conversions: set[tuple[type, type]] = set()  # of classes, even if nothing is lost
         self._counts_set = counts_set
-        self._seen: dict[int, Any] = {}  # by id
+        self._seen: dict[int, Any] = {}  # by id; holding an object keeps its id from being reused
         self._fields: dict[int, Any] = {}  # the objects in fields, once all of them are compared
         self._undeclared: list[Difference] = []  # candidates, which may turn out to be alike
 
@@ -99,6 +99,7 @@ class Comparison:
         """Whether two values of an attribute are alike, apart from objects in the fields.
 
         This adds nothing to `differences`. Records inside the values are compared by fields alone.
+        `readback` also calls it, to ask whether an attribute is still as it was when loaded.
         """
         before = self.differences, self._undeclared
         self.differences, self._undeclared, self._seen = [], [], {}
@@ -121,7 +122,7 @@ class Comparison:
                 self._note(Change.VALUE, owner, given, back)
         elif kind is datetime:
             self._compare_leaves(given, back, owner)
-        elif records.attribute_fields(kind) is not None:
+        elif records.attribute_fields(kind) is not None:  # None for named tuples and TypedDicts
             self._compare_records(given, back)
         elif isinstance(given, Mapping):
             self._compare_entries(given, back, owner)
@@ -142,19 +143,23 @@ class Comparison:
         if not self._fields:
             self.conversions.add((type(given), type(back)))
 
-        # These conversions are intended, and their contents are not compared.
-        if isinstance(given, Table | TableKeys | TableValues):  # walking it again could fetch items
+        # A machine's table, or a view of it, is meant to become a plain container. Encoding has
+        # looped over it once, and a second loop could fetch and decode its items again.
+        if isinstance(given, Table | TableKeys | TableValues):
             return
-        if isinstance(given, Enum) and isinstance(back, Enum):  # an earlier version's member
+        # Any two enums pass. The codec translates `v1.State.PAID` to `v2.State.PAID` on purpose,
+        # and `leaves.own_member` has refused a member that would become an unrelated one.
+        if isinstance(given, Enum) and isinstance(back, Enum):
             return
-        if isinstance(back, Iterator):  # it is declared as one
+        # The type declares an iterator, and comparing its items would use it up.
+        if isinstance(back, Iterator):
             return
 
         has_parts = isinstance(given, (dict, *SEQUENCES)) or models.is_record(type(given))
         if has_parts and models.is_record(type(back)):
             self._compare_with_record(given, back)
         elif isinstance(given, Mapping) and isinstance(back, Mapping):
-            if not isinstance(back, type(given)):
+            if not isinstance(back, type(given)):  # a dict may become a Counter, but not vice versa
                 self._note(Change.CLASS, owner, given, back)
             self._compare_entries(given, back, owner)
         elif isinstance(given, SEQUENCES) and isinstance(back, SEQUENCES):
@@ -181,7 +186,8 @@ class Comparison:
         else:
             entries = records.fields_in(given)
 
-        # A key may be a field's stored name or its alias. Map all of these to the attribute.
+        # A key may be msgspec's name for a field, pydantic's alias, or the name in a
+        # `Stored(name=...)`. These three lines map each of them to the attribute.
         own = {field.stored_name: field.name for field in fields}
         own |= {alias: name for name, alias in models.aliases_of(cls).items()}
         own |= records.stated_names(cls)
@@ -197,7 +203,8 @@ class Comparison:
     def _compare_records(self, given: Any, back: Any) -> None:
         """Compare the fields of two records of one class, and collect their other attributes."""
         cls: Any = type(given)
-        # Our own records are not compared: the plain data in a `Timer`, for example, are intended.
+        # pyraft-fast's own records are skipped. A `Timer`, for example, does not declare the types
+        # of its call's arguments, so a record among them is meant to come back as a dict.
         if not self._is_new(given) or cls.__module__.startswith("pyraft_fast."):
             return
 
@@ -227,7 +234,9 @@ class Comparison:
             self._compare_items([*given.items()], [*back.items()], owner)
             return
 
-        # Added keys count only in the second phase. Inside a field, they are defaults.
+        # Added keys count only in the second phase, when `_fields` is filled. In the first they
+        # lose nothing: they are defaults that decoding has supplied, as for a key of a TypedDict
+        # with `Stored(missing=...)`.
         if self._fields and len(back) > len(given):
             self._note(Change.VALUE, owner, given, back)
         for key, item in given.items():
@@ -259,12 +268,12 @@ class Comparison:
         elif inspect.isroutine(given) and hasattr(given, "__self__"):  # as `self.lines.append`
             self._compare(given.__self__, back.__self__, owner)
             return
-        elif isinstance(given, itertools.count):
+        elif isinstance(given, itertools.count):  # its repr shows its position
             is_equal = repr(given) == repr(back)
         elif inspect.isroutine(given) or isinstance(given, Iterator):
             is_equal = True  # they cannot be compared, so we report nothing
-        elif is_comparable(given):
-            is_equal = is_same(given, back)
+        elif is_comparable(given):  # its class defines `__eq__`
+            is_equal = is_same(given, back)  # like `==`, but copes with NaN and numpy's arrays
         else:
             if self._is_new(given):
                 self._compare_entries(_attributes(given), _attributes(back), owner)
@@ -285,6 +294,7 @@ class Comparison:
 
 def _is_equivalent(given: Any, back: Any) -> bool:
     """Whether leaves of different classes are equal, like 1 and 1.0, or a member and its value."""
+    # None never counts as an enum's member whose value is None, nor True as 1.
     if given is None or (type(given) is bool) != (type(back) is bool):
         return False
     if isinstance(back, Enum):

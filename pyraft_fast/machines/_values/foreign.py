@@ -8,7 +8,11 @@ drop. `purpose.carrier`, an `UnknownFields`, holds those between loading and sto
 `find_records(data, written, value, ...)` does that search. It compares the data with those that
 this release writes for the same value, and yields a codec, the data and the object of each record.
 Keys that were not written again count as unknown. The carrier's `lifted` remembers them for an
-object, and its `lowered` adds them to that object's new data.
+object, and its `lowered` adds them to that object's new data. A TypedDict is a plain dict at run
+time, so in a type that contains one, the search takes every dict for a record.
+
+A pass with `is_legacy` must store and refuse exactly as release 0.6 does. So it has weaker checks,
+does not make a list of an `Iterable` before writing it, and leaves reading an enum to pydantic.
 """
 
 from __future__ import annotations
@@ -53,8 +57,9 @@ class Custom(Scalar):
         self.is_foreign = True
 
         # Most classes with their own pydantic schema, like `HttpUrl`, are written as strings, and
-        # the catalog records them as `str`. pydantic's `Json` may hold any data. For it and all
-        # other types, we replace the `str` in `infos`, which describes the type for the catalog.
+        # the catalog records them as `str`. `self.is_text` marks these, and is unrelated to
+        # `purpose.is_text`. pydantic's `Json` may hold any data. For it and all other types, we
+        # replace the `str` in `infos`, which describes the type for the catalog.
         self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
         if not self.is_text:
             self.infos[0] = kinds.CustomType(cls)
@@ -91,7 +96,9 @@ class Foreign(Custom):
         # are lists and dicts.
         has_hash = cls.__hash__ not in (None, object.__hash__)
         self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
-        # A class with a hash can be a key, but a write may still change it in place.
+        # A class with a hash can be a key, but a write may still change it in place, unless it is
+        # known to be immutable, as `Path` is. This flag makes a transaction encode such a value
+        # again, to look for changes.
         self.is_mutable_hashable = not (self.is_mutable or is_immutable(cls))
 
         # pydantic's schema tells us whether there are records or iterators inside.
@@ -113,6 +120,8 @@ class Foreign(Custom):
         if value is None and self.is_optional:
             return None
         if self._is_iterable and not purpose.is_legacy:
+            # Writing would use up an iterator, and `_check` needs the items again. `listed` raises
+            # TypeError if there are too many, as in an endless generator.
             value = listed(value)
         if purpose.warns and isinstance(value, Iterator):
             notices.warn_used_up(self.place, type(value).__name__)
@@ -178,7 +187,8 @@ class Foreign(Custom):
     def _rewritten(self, data: Any, value: Any) -> Any:
         """The data as this release writes them, or None if it cannot."""
         try:
-            # Writing uses up an iterator, so that takes a second copy.
+            # Writing would use up the iterators in `value`, which the program still needs. So we
+            # read a second value from the data, and write that.
             return self.written(self._validated(plain(data)) if self._has_iterators else value)
         except (TypeError, ValidationError):
             return None
@@ -187,12 +197,17 @@ class Foreign(Custom):
         """Return a value's data. Secrets are in the clear, unless an operator inspects them."""
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
             return MASK if purpose is INSPECT else plain(value.get_secret_value())
+        # This is raw input, such as the text of an `HttpUrl`, which has the form of data already.
         if type(value) is str and self.is_text:
             return value
         return self.written(value, purpose.is_shown)
 
     def written(self, value: Any, is_shown: bool = False, only_set: bool = False) -> Any:
-        """pydantic's JSON data for a value, without any check. Raises TypeError."""
+        """pydantic's JSON data for a value, without any check. Raises TypeError.
+
+        With `is_shown` the data need not be readable again, so they include computed fields.
+        `only_set` leaves out a model's unset fields, so that an argument arrives with them unset.
+        """
         try:
             return self._adapter.dump_python(
                 value,
@@ -226,7 +241,8 @@ class Foreign(Custom):
         has_other_class = self.is_text and type(value) is not type(back)
         if has_other_class and isinstance(self._data_of(value, purpose), str | bytes):
             return True
-        # The state accepts no other raw input. Arguments and answers may be any plain data.
+        # The state accepts no other raw input. Arguments and answers may be any plain data: with
+        # `may_parse`, those may come back as another class, as "/srv" does for a `Path`.
         if purpose.is_stored:
             return False
         return type(value) is str or is_same(value, back, may_parse=True)

@@ -74,6 +74,7 @@ class ItemsCodec(Codec):
                 items.append(self._item.lower(item, purpose))
         except ValidationError as error:
             raise prefix_path(error, f"[{len(items)}]") from None
+        # This sorts the items of a set, so that equal sets give equal bytes in every process.
         return shaped_like(value, items)
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
@@ -105,6 +106,8 @@ class ItemsCodec(Codec):
         return items if self.cls is list else tuple(items)
 
     def fits(self, value: Any) -> bool:
+        # The subclass for deques has `is_foreign`. False is always safe: it only keeps callers from
+        # taking a shortcut.
         if type(value) is not self.cls or self.is_foreign:
             return False
         for item in value:  # noqa: SIM110  # a generator is slow when compiled
@@ -137,12 +140,14 @@ class ItemsCodec(Codec):
         `Seat` has no `deck`. We would load one seat, and the next write would delete the other.
         Mere duplicates, as in a client's [1, 1], are harmless.
         """
+        # Only stored elements are written back, and a scalar has no field that we could lack.
         if not purpose.is_stored or isinstance(self.item, Scalar):
             return False
 
         # `has_unknown` says that this pass has met an unknown field, in this set or before it. We
-        # then assume that such a field was the difference. Otherwise we compare the data, except in
-        # a strict pass. That converts a new value, so no stored element can be lost.
+        # then assume that such a field was the difference. Otherwise we count the distinct data. A
+        # strict pass skips the count: it lifts only to convert a value that is about to be stored,
+        # such as a list given for a set, so no stored element can be lost.
         if purpose.has_unknown:
             return True
         return not purpose.is_strict and len({*map(encode, data)}) > len(container)
@@ -230,7 +235,8 @@ class MapCodec(Codec):
         self._escapes_null = needs_null_escape(self.key)
 
         # Plain `str` and `int` keys are their own data, so no two of them can become one. Only they
-        # take the fast paths.
+        # take the fast paths. Those paths bypass `lower` and `lift`, which the subclasses for
+        # Counter and defaultdict override, so subclasses are excluded.
         is_regular = type(self) is MapCodec and type(key) is Scalar and self.key.hint in (str, int)
         self._key_class = self.key.hint if is_regular else None
 
@@ -294,6 +300,8 @@ class MapCodec(Codec):
                 raise TypeError(f"the keys {other!r:.100} and {key!r:.100} would come back as one")
 
     def fits(self, value: Any) -> bool:
+        # With `is_foreign`, a plain dict would come back as a Counter or a defaultdict. A key with
+        # parts may need converting to JSON text.
         if type(value) is not dict or self.is_foreign or self._has_parts:
             return False
         for key, item in value.items():  # noqa: SIM110
@@ -306,7 +314,9 @@ class MapCodec(Codec):
         # A local answer keeps its leaves as objects. A key with parts may become JSON, so it is
         # lowered as for a remote caller.
         data = self._key.lower(key, RETURN if purpose.is_local and self._has_parts else purpose)
-        if self._escapes_null and purpose.is_call:  # in a call, a None key travels as "null"
+        # A call goes into the log, whose dicts cannot have None as a key, so it sends "null". The
+        # state holds such a key as it is, and needs no escape.
+        if self._escapes_null and purpose.is_call:
             return escape_null(data)
         if type(data) is str:
             return data
@@ -336,6 +346,7 @@ class MapCodec(Codec):
                 items[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
         except ValidationError as error:
             raise prefix_path(error, "[...]") from None
+        # Two stored keys have become equal, so the next write would delete one of their items.
         if self._has_parts and len(items) < len(data) and purpose.is_stored:
             raise ValidationError(f"keys of a dict {MERGED}")
         return items

@@ -12,6 +12,13 @@ Data outlive the class that wrote them. So `lift` gives a missing field its defa
 Its *stored name* is then "title", in the state and between Python processes. Redis clients use its
 *own* or *shown* name, "subject".
 
+An instance cannot hold unknown fields, but a write must not delete them. So a pass may have a
+*carrier*: `lift` hands it each record's unknown fields with `lifted`, and `lower` calls its
+`lowered`, which adds them to the record's new data.
+
+A pass with `is_legacy` must store and refuse exactly as release 0.6 does, because nodes of that
+release may be in the cluster. So it skips `omit` and `check_extras`.
+
 Throughout, `entries` are a record's data by stored name, `fields` are its values by attribute, and
 `items` are either of these in the order of declaration, with UNSET for an absent one.
 """
@@ -87,8 +94,9 @@ class RecordCodec(Codec):
         self._forbids_unknown = bool(config and config.forbid_unknown_fields)
 
         # `TreeBuilder` sets the tag of a struct, these four flags, and the hook `post_init`. With
-        # `has_custom_output`, the class decides which fields Redis clients see. With `has_extras`,
-        # a model needs more than its fields to be complete, such as private attributes.
+        # `has_custom_output`, the class decides which fields Redis clients see, as by a serializer
+        # or `omit_defaults`. `has_extras` marks a model that needs `lift_extras` after its fields
+        # are set: it allows extras, or has `use_enum_values`, private attributes or a hook.
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.has_custom_output = self.has_extras = False
         self.may_omit = False  # whether a subclass needs `omit` to be called
@@ -143,6 +151,8 @@ class RecordCodec(Codec):
         """Lower a stand-in for the declared class: a dict, a tuple, or another kind of record.
 
         An instance of a subclass is refused, except in an answer, since it would lose its class.
+        One of the class itself comes here only to be shown with `has_custom_output`. We pass it on
+        unchanged, for the encoder to write, unless `PydanticCodec` has asked pydantic instead.
         """
         if not purpose.is_answer and self.cls in type(value).__mro__:
             name, base = type(value).__name__, self.cls.__name__
@@ -168,6 +178,7 @@ class RecordCodec(Codec):
 
     def takes_stored_names(self, purpose: Purpose) -> bool:
         """Whether the data pass between Python processes, and have a renamed field at any depth."""
+        # An array has no names, and Redis clients get the own names.
         if self.is_array or purpose.is_shown or not (purpose.is_call or purpose.is_answer):
             return False
         return any(getattr(codec, "stored_names", None) for codec in self.walk(set()))
@@ -332,7 +343,8 @@ class RecordCodec(Codec):
 
         In that case the reader stays where it was. `head` is a result of `head_with`.
         """
-        # Only `lift` reports a record to the carrier, and checks a new value or an argument.
+        # Only `lift` reports a record to the carrier, and checks a new value or an argument. A
+        # recursive type is left to it too, since nothing here limits the depth of compiled calls.
         if self.is_recursive or purpose.carrier is not None or purpose.is_strict or purpose.is_call:
             return None
         start = source.position
@@ -369,9 +381,14 @@ class RecordCodec(Codec):
                 raise TypeError(f"this {self.cls.__name__} has {name!r} twice, once as an extra")
 
     def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
-        """Let a subclass leave fields out of the data, by setting them to UNSET in `items`."""
+        """Let a subclass leave fields out of the data, by setting them to UNSET in `items`.
+
+        A model does so for a default that only means "not given", such as pydantic's MISSING.
+        """
 
     def fits(self, value: Any) -> bool:
+        # With `has_extras`, the fields are not the whole value. A recursive value may contain
+        # itself, and this check would then never end.
         if type(value) is not self._class or self.has_extras or self.is_recursive:
             return False
 
@@ -432,19 +449,26 @@ class RecordCodec(Codec):
         fields = self._lift_fields(data, purpose)
         record = fields if self._rebuild is None else self._rebuild(fields)
         if purpose.is_strict and self.post_init is not None:
-            records.check_struct(record)  # lets a msgspec struct's hook refuse the value
+            # A msgspec struct cannot be made without running its hook, so a value that the hook
+            # refuses would raise in the constructor at each load. This runs the hook on a copy, and
+            # does nothing for other records.
+            records.check_struct(record)
 
         if purpose.carrier is not None:
-            # `_lift_fields` reuses only the data that have exactly the known fields.
+            # `fields is data` only if the data have exactly our fields, and so no unknown ones.
             purpose.carrier.lifted(self, record, {} if fields is data else self.unknown_in(data))
         # In a call, even a model without extras must learn from GIVEN which fields are set.
         return self.lift_extras(record, data) if self.has_extras or purpose.is_call else record
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        """Lift a command's argument, and check its tag, its unknown fields and its hook."""
+        """Lift a command's argument, and check its tag, its unknown fields and its hook.
+
+        The codec of models overrides this, so there are no extras to restore here.
+        """
         record = self.make(self._lift_fields(data, purpose))
         entries = self.by_name(data)
         if purpose.is_text:
+            # This warns only for an attrs class with converters, which we do not run.
             notices.warn_unconverted(self.cls)
 
         for name, tag in self.tag.items():
@@ -492,6 +516,8 @@ class RecordCodec(Codec):
         # Stored data were decoded for this pass alone. So if their keys are exactly our attributes,
         # in order, we save a dict: `fields` is then `entries` itself, and is lifted in place.
         may_keep = purpose.is_stored and not self._is_renamed
+        # Only a stand-in that is being stored, or a Redis client's JSON, may use the own names. In
+        # other data, such a name belongs to an older field that has been removed.
         if self.stored_names and (purpose.is_strict or purpose.is_text):
             entries = self._with_stored_names(entries, purpose.is_text)
         fields = entries
@@ -522,7 +548,9 @@ class RecordCodec(Codec):
         """Translate the class's own names, which JSON or a stand-in dict may use, to stored ones.
 
         Redis clients always use the own names. Other entries are translated only if one of their
-        keys cannot be a stored name, since they may have been translated already.
+        keys cannot be a stored name, since they may have been translated already. Suppose `net` is
+        stored as "price", and a new `price` as "gross". A key "net" then proves that the entries
+        have the own names, whereas "price" could be either kind of name.
         """
         taken = {slot.stored_name for slot in self._slots}
         if not (is_text or entries.keys() & (self.stored_names.keys() - taken)):
@@ -550,6 +578,7 @@ def _fill_default(fields: dict[str, Any], field: records.RecordField, purpose: P
 
     # `Stored(missing=...)` is meant for data from before the field existed. A Redis client that
     # leaves the field out is making a new record, so it gets the default if there is one.
+    # `field.default` is None or a function, which makes the default from the earlier fields.
     if field.missing is not UNSET and not (purpose.is_text and field.default):
         fields[field.name] = copy.deepcopy(field.missing)
     elif field.default is None:  # a TypedDict's optional key, which stays absent

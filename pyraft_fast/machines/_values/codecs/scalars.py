@@ -6,6 +6,9 @@ that would change a value. For example, msgpack moves a datetime to UTC, and msg
 of a Decimal as a float if the union has both. It also gives equal keys the same data.
 
 To *spell* a value is to choose its data where several would do, such as 1.0 or 1 for a float.
+
+A pass with `is_legacy` must store and refuse exactly as release 0.6 does. So it does not call
+`leaves.standard`, which turns a number of numpy or a subclass without data into a standard value.
 """
 
 from __future__ import annotations
@@ -113,7 +116,8 @@ class Scalar(Codec):
         self.is_mutable = self.allows(kinds.AnyType, kinds.ByteArrayType)
 
         # Answers carry True as 1. For `bool` the receiver converts that back, but for `bool | int`
-        # or `Any` it cannot know which was meant.
+        # or `Any` it cannot know which was meant. This flag lets `ValueType.reply` send real
+        # booleans for such types, to Python callers that can read them.
         self.hides_bools = self.allows(kinds.AnyType) or (
             bool in classes and len(classes - {type(None)}) + len(self._members) > 1
         )
@@ -166,7 +170,8 @@ class Scalar(Codec):
         if (kind is str or kind is int) and value in self._members:
             return value
 
-        # If these travelled as text, the receiver would take them for base64.
+        # Where bytes are declared, the receiver would take a text for base64. So we send a str
+        # argument as its bytes. A bytearray or a memoryview becomes bytes in every pass.
         if _is_among(bytes, self._classes):
             if kind is str and purpose.is_call:
                 return value.encode("utf-8", "surrogateescape")
@@ -178,8 +183,9 @@ class Scalar(Codec):
             return self.lower(standard, purpose)
 
         # A migration may store `v1.State.PAID` in a field of type `v2.State`, whose numbers may
-        # differ. So we match a member of another enum by its name. The exception is a pass that is
-        # stored but not strict, which only tests whether a stored value has changed.
+        # differ. So `own_member` matches a member of another enum by its name, and raises if it
+        # would come back as an unrelated member. A pass that is stored but not strict skips this:
+        # it encodes without checks, to test whether a stored value has changed.
         if isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored):
             data = leaves.own_member(value, self._classes)
         else:
@@ -202,13 +208,15 @@ class Scalar(Codec):
             return self._spelled_datetime(value, purpose)
 
         if isinstance(value, Decimal):
+            # `<` raises for this NaN, so we keep it out of arguments, keys and the state.
             if value.is_nan() and not purpose.is_answer:
                 raise TypeError(DECIMAL_NAN)
             if purpose.is_key:
                 return leaves.without_zeros(value)
 
-            # Outside the state, only arguments and answers between Python programs have
-            # `has_zones`.
+            # Outside the state, only arguments and answers between Python programs are lowered with
+            # `has_zones`. Their ints may travel as text, like decimals. A stored int is never text,
+            # so the state needs no special spelling.
             is_for_python = purpose.has_zones and not purpose.is_stored
             may_be_int = is_for_python and self._has_decimal and _is_among(int, self._classes)
             if may_be_int and value.as_tuple().exponent == 0:
@@ -227,7 +235,8 @@ class Scalar(Codec):
             return leaves.lower_datetime(value, purpose)
         if value.fold and purpose.has_folds and type(value) is datetime:
             # `fold` marks the hour that repeats when summer time ends. We record it by writing
-            # FOLDED, a lowercase "t", between the date and the time.
+            # FOLDED, a lowercase "t", between the date and the time. RFC 3339 allows that, so
+            # earlier releases read the same time without its fold.
             return value.isoformat(FOLDED)
         return value
 
@@ -238,6 +247,8 @@ class Scalar(Codec):
             raise TypeError(DECIMAL_NAN)
 
     def fits(self, value: Any) -> bool:
+        # The flag marks types such as `EmailStr` or `Path`, for which `_classes` describes the
+        # stored form and not the declared type. False only keeps callers from taking a shortcut.
         if self.is_foreign:
             return False
         kind = type(value)
@@ -263,11 +274,17 @@ class Scalar(Codec):
         decoder = self._decode_strictly if purpose.is_strict else self._decode
         value = decoder(encode(data))
         if self._members and purpose.takes_notes and isinstance(value, Enum):
-            purpose.has_fallback |= value.value != data  # the enum's `_missing_` chose it
+            # The values differ if the enum's `_missing_` has replaced a member of another release.
+            # The note tells a write to keep the stored member, unless it changes that field.
+            purpose.has_fallback |= value.value != data
         return value
 
     def _lift_text(self, text: str, purpose: Purpose) -> Any:
-        """The value of a text that msgspec would misread, or None."""
+        """The value of a text that msgspec would misread, or None.
+
+        A Redis client (`is_text`) does not follow our spellings: its lowercase "t" means no fold,
+        and its "19.90" need not be a Decimal. We leave those texts to msgspec.
+        """
         if self._has_datetime:
             if purpose.has_zones and text.endswith("]"):  # as in "...[Europe/Paris 0]"
                 return leaves.lift_zoned(text, purpose)
