@@ -53,7 +53,7 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     """Return a function that makes an instance with exactly the given fields, as `copy` would.
 
     It bypasses `__init__` and validators where the class allows that. Returns None for a TypedDict,
-    whose dict of fields is the instance.
+    whose dict of fields is the instance. A named tuple's fields must come in their declared order.
     """
     names, hook = frozenset(field.name for field in list_fields(cls)), post_init_of(cls)
     if models.is_model(cls):
@@ -128,6 +128,7 @@ def derive_private(model: Any) -> None:
 
 def _may_refer_to_fields(attributes: dict[str, Any], fields: dict[str, Any]) -> bool:
     """Whether `attributes` has a mutable object besides the `fields`, which might refer to one."""
+    # The `__dict__` of a record normally has all its fields, so only a longer one has more.
     if len(attributes) > len(fields):
         for name, item in attributes.items():
             if type(item) not in IMMUTABLE and name not in fields:
@@ -143,7 +144,8 @@ def _is_equal_copy(assigned: Any, loaded: Any) -> bool:
     """
     if assigned is loaded or type(loaded) in IMMUTABLE or type(assigned) is not type(loaded):
         return False
-    # `repr` tells Decimal("1.50") from Decimal("1.5"), which `==` does not.
+    # `is_same` is like `==`, but also matches NaNs, and objects without `__eq__`. `repr` tells
+    # Decimal("1.50") from Decimal("1.5"), which `==` does not.
     return is_same(loaded, assigned) and repr(loaded) == repr(assigned)
 
 
@@ -156,7 +158,7 @@ def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
     backup = FieldBackup(fields)
     try:
         struct = cls(**fields)
-    except Exception as error:  # as for a date that must lie ahead
+    except Exception as error:  # a stored struct must load even if its hook refuses it
         struct = _refused_struct(cls, error)
     backup.restore(fields)
     for name, value in fields.items():
@@ -182,7 +184,7 @@ class FieldBackup:
     def __init__(self, fields: dict[str, Any]) -> None:
         self._containers: list[tuple[Any, Any]] = []  # each with a shallow copy
         self._records: list[tuple[Any, dict[str, Any]]] = []  # each with its fields
-        self._opaque: list[tuple[str, Any]] = []  # deep copies of the fields with other objects
+        self._opaque: list[tuple[str, Any]] = []  # deep copies of fields for which `_save` failed
         self._seen: set[int] = set()
         for name, value in fields.items():
             if type(value) not in IMMUTABLE and not self._save(value):
@@ -209,7 +211,8 @@ class FieldBackup:
                     if type(item) not in IMMUTABLE:
                         pending.append(item)
                 self._records.append((part, fields))
-                if type(kind) is not type and models.is_model(kind):  # models have a metaclass
+                # The first test quickly skips plain classes, since models have a metaclass.
+                if type(kind) is not type and models.is_model(kind):
                     pending.extend([getattr(part, name) for name in models.OTHER_CONTENTS])
             elif isinstance(part, dict):
                 self._containers.append((part, dict(part)))
@@ -245,4 +248,5 @@ def _has_items(container: Any, saved: Any) -> bool:
     """Whether a container still holds the very same objects, in the same order."""
     if len(container) != len(saved) or not all(map(operator.is_, container, saved)):
         return False
+    # Only dicts are not saved as lists. For those, we have compared just the keys so far.
     return type(saved) is list or all(map(operator.is_, container.values(), saved.values()))

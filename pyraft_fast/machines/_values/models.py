@@ -6,6 +6,9 @@ which validates an instance that has been validated before.
 
 A *root* model is pydantic's `RootModel`. It has the one field "root", and its input is that field's
 bare value, and not a dict. A *core schema* is pydantic's description of a type, as nested dicts.
+
+An *extra* field is an undeclared one, which a model with `extra="allow"` keeps. A field is *set* if
+it was passed or assigned, as opposed to having taken its default.
 """
 
 from __future__ import annotations
@@ -115,7 +118,10 @@ def _shared_adapter(hint: Any, spelling: str) -> Any:
 
 
 def fields_of(cls: Any) -> dict[str, Any]:
-    """pydantic's `FieldInfo` by field; empty for other classes. Raises NameError."""
+    """pydantic's `FieldInfo` by field, or nothing for a class that pydantic does not validate.
+
+    Raises NameError if a model's annotation names a class that is not defined.
+    """
     if not is_model(cls):
         return pydantic_internals.dataclass_fields_of(cls)
     cls.model_rebuild()  # it may refer to a class that was defined after it
@@ -148,7 +154,7 @@ def default_of(info: Any, fields: dict[str, Any]) -> Any:
 
 
 def without_enum(value: Any) -> Any:
-    """A field's value under `use_enum_values`."""
+    """Replace enum members with their values, as a model with `use_enum_values` does."""
     if type(value) in (list, tuple, set, frozenset):
         return type(value)(map(without_enum, value))
     if type(value) is dict:
@@ -160,6 +166,7 @@ def has_only_fields(cls: Any) -> bool:
     """Whether a model is complete once its fields are set, with nothing to add or convert."""
     config = cls.model_config
     is_special = config.get("extra") == "allow" or config.get("use_enum_values")
+    # pydantic gives a model with private attributes a hook, so the second test covers those too.
     return not (is_special or pydantic_internals.has_post_init(cls))
 
 
@@ -241,7 +248,7 @@ def check(value: Any, fields: dict[str, Any]) -> None:
                 raise
         except Exception:  # the first error says more
             pass
-        raise
+        raise  # the first error
 
 
 def is_default(info: Any, value: Any) -> bool:
@@ -274,14 +281,18 @@ def has_own_hook(cls: Any) -> bool:
 
 
 def parsed(adapter: Any, value: Any) -> Any:
-    """Validate a simple value, or its JSON data if a validator takes only those."""
+    """Validate a leaf of an argument, or its JSON data if the validator crashes on the leaf.
+
+    Our codec has already made an object such as a datetime, but the validator may expect the text.
+    """
     try:
         return run_validator(adapter.validate_python, value)
     except (TypeError, AttributeError):  # as from `BeforeValidator(datetime.fromisoformat)`
         data = adapter.dump_python(value, mode="json", round_trip=True, warnings=False)
     result = run_validator(adapter.validate_python, _with_secrets(data, value))
+    # Prefer the original to an equal result, which has lost the name of its time zone in JSON.
     is_unchanged = type(result) is type(value) and result == value
-    return value if is_unchanged else result  # JSON lacks the name of a time zone
+    return value if is_unchanged else result
 
 
 def _with_secrets(data: Any, value: Any) -> Any:

@@ -159,6 +159,7 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
     if isinstance(codec, MapCodec):
         return Counter if isinstance(codec, Counts) else dict
 
+    # The codec of a record or a foreign type has its class in `cls`, and a scalar's in `hint`.
     cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)
     if cls in records.CONSTANT_FACTORIES or (
         models.is_record(cls) and not any(slot.is_required for slot in records.list_fields(cls))
@@ -215,6 +216,7 @@ class Tagged(Choice):
     def __init__(
         self, alternatives: dict[str, Codec], is_optional: bool, sent_as: dict[str, str]
     ) -> None:
+        # `Choice` would refuse our pairs, which all look alike. So we set `members` ourselves.
         super().__init__([], {})
         self.alternatives = alternatives
         self.is_foreign = True
@@ -222,6 +224,8 @@ class Tagged(Choice):
         self.members = [*self._pairs.values()]
         if is_optional:
             self.members.append(Scalar(type(None)))
+        # The schema takes the names of the alternatives from `tags`, in the shape that `Choice`
+        # gives them. The key TAG is not written to our pairs.
         self.tags = {pair: {TAG: name} for name, pair in self._pairs.items()}
         self._sent_as = sent_as
         # The codec of each tag that we accept, which includes both "Union" and "UnionType".
@@ -237,6 +241,7 @@ class Tagged(Choice):
                 case [str(name), _] if name in self._readable:
                     return self._readable[name].lower(value, purpose)
 
+        # A trial checks types as strictly as storing does, but logs no losses.
         name = self._best_name(value, LEGACY_TRIAL if purpose.is_legacy else TRIAL)
         data = self.alternatives[name].lower(value, purpose)
         if purpose.is_shown:
@@ -258,6 +263,7 @@ class Tagged(Choice):
         """
         has_other_class = type(back) is not type(value)
         is_unequal = back != value
+        # An equal value needs no closer look, unless one class could pass for another.
         if not (is_unequal or self.confusable_classes):
             return has_other_class, False, False, 0, False
 
@@ -328,6 +334,7 @@ class Tagged(Choice):
         if data is None:
             return self.members[-1].lift(data, purpose)
 
+        # Redis clients send no tags, so their ["str", "a"] is an ordinary list.
         if not purpose.is_text:
             with contextlib.suppress(ValidationError):
                 pair = self.member(data).lift(data, purpose)

@@ -45,6 +45,7 @@ COLLECTIONS: Final = {
     abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set,
     deque: deque,
 }  # fmt: skip
+# The annotations that are stored as dicts. `OrderedDict` has two formats, so `revised` handles it.
 MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
 # The built-in factories, which give the same value each time.
 CONSTANT_FACTORIES: Final = (
@@ -179,6 +180,7 @@ def _typed_dict_slots(cls: Any) -> Iterator[RecordField]:
 
 
 def _says_not_required(hint: Any) -> bool:
+    """Whether a hint has `NotRequired`, perhaps inside `Annotated` or `ReadOnly`."""
     qualifier = getattr(get_origin(hint), "_name", "")
     if get_origin(hint) is Annotated or qualifier == "ReadOnly":
         return _says_not_required(get_args(hint)[0])
@@ -190,6 +192,7 @@ def _attrs_slot(cls: Any, declared: Any) -> RecordField:
     factory: Any = getattr(default, "factory", None)
     # attrs marks the lack of a default with NOTHING. Comparing the text spares us its import.
     field = _field(declared.name, repr(default) == "NOTHING", default, factory)
+    # Such a factory expects the instance, so it gets one that has only the earlier fields.
     if getattr(default, "takes_self", False):
         field = field._replace(default=lambda fields: factory(new_object(cls, fields)))
     return field._replace(is_compared=bool(declared.eq))
@@ -211,7 +214,7 @@ def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
 
 
 def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordField:
-    """Describe a field. Its default counts as generated unless its factory is a built-in one."""
+    """Describe a field. Its default is generated if it has a factory outside CONSTANT_FACTORIES."""
     if is_required:
         return RecordField(name, name, True)
     make = factory or partial(copy.copy, default)
@@ -273,7 +276,11 @@ def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
 
 
 def _warn_shared(cls: Any) -> None:
-    """Report an empty container that lacks the annotation of a field, as in `guests = []`."""
+    """Report an empty container that lacks the annotation of a field, as in `guests = []`.
+
+    All instances share that list, and it is not stored. `_check_constants` cannot catch
+    `party.guests.append(...)`, since the instance and the class still have the same value.
+    """
     for name, shared in vars(cls).items():
         is_empty = type(shared) in (list, dict, set) and not shared
         if is_empty and name[0] != "_" and name not in cls.__dataclass_fields__:
@@ -313,10 +320,10 @@ def _constants_of(cls: Any) -> tuple[str, ...]:
     return tuple(
         name
         for name in dir(cls)
-        if name[0].islower()
+        if name[0].islower()  # neither `_private` nor a `CONSTANT`
         and name not in fields
         and not callable(getattr(cls, name, cls))
-        and not hasattr(getattr(cls, name), "__get__")
+        and not hasattr(getattr(cls, name), "__get__")  # such as a property
     )
 
 
@@ -333,6 +340,7 @@ def own_attributes(value: Any) -> set[str]:
     names = set()
     for name, item in vars(value).items():
         shared = getattr(type(value), name, msgspec.UNSET)
+        # A method has `__get__` too, but an attribute that hides one is the instance's own.
         is_cached = hasattr(shared, "__get__") and not inspect.isfunction(shared)
         if not (name.startswith("_") or shared is item or is_cached):
             names.add(name)
@@ -395,6 +403,7 @@ def has_fields_in_dict(cls: Any) -> bool:
     for base in cls.__mro__[:-1]:
         if vars(base).keys() & {"__new__", "__getattribute__"}:
             return False
+        # The class has replaced Python's own `__dict__`, as with a property.
         if "__dict__" in vars(base) and not inspect.isgetsetdescriptor(vars(base)["__dict__"]):
             return False
 

@@ -12,6 +12,9 @@ We read both, and write:
     Redis clients and indexes   the former, or our own without the mark if pydantic cannot write it
 
 `object` is never marked; see `Object`.
+
+`Stored` means nothing to pydantic. So before it reads former data, we rename their fields and add
+the missing ones ourselves, in `for_pydantic`.
 """
 
 from __future__ import annotations
@@ -55,7 +58,11 @@ def is_marked(data: Any) -> bool:
 
 
 class Revised(Custom):
-    """A type with a codec for each format. `former` is None if pydantic cannot handle the type."""
+    """A type with a codec for each format. `former` is None if pydantic cannot handle the type.
+
+    Like every `Custom` codec, it counts as a leaf in a union. For `X | None`, the union asks
+    `or_none` for a copy that also takes None.
+    """
 
     def __init__(
         self,
@@ -92,13 +99,15 @@ class Revised(Custom):
     def lower(self, value: Any, purpose: Purpose) -> Any:
         if value is None and self.is_optional:
             return None
+        # We may lower the value several times, and an iterator would be empty after the first.
+        # `listed` makes a list of the value, and `drained` of each iterator inside it.
         if self.is_iterable and type(value) is not list:
             value = drained(listed(value))
         # A `Generator` is loaded as an iterator, which can be read once. An `Iterable` is a list.
         if self._origin is Generator and purpose.is_stored and purpose.warns:
             notices.warn_used_up(self.place, "Generator")
 
-        # Redis clients and indexes, whose purpose is ANSWER, must never see the mark.
+        # Neither Redis clients nor indexes must see the mark. Indexes use the purpose ANSWER.
         if purpose.is_shown or purpose is ANSWER:
             if self.former is not None:
                 with suppress(TypeError):  # JSON has no binary data
@@ -127,12 +136,13 @@ class Revised(Custom):
 
         # These are the purposes with which the peer will lift the data.
         reading = INNER_ARGUMENT if purpose.is_call else RETURN
-        candidates: dict[str, Any] = {}  # by the repr of their round trip, since 1 == True
+        # The key is the `repr` of the data after a round trip, since `==` takes 1 for True.
+        candidates: dict[str, Any] = {}
         try:
             own = own_data(value)
             for data in self._former_forms(former, value, own, purpose):
                 with suppress(Exception):  # a validator may raise anything
-                    if not is_marked(data):
+                    if not is_marked(data):  # the peer would take these for our own format
                         back = self._lift_former(former, plain(data), reading)
                         candidates[repr(own_data(back))] = data
                 # This candidate comes back with the same data as the value has, so it is exact.
@@ -143,7 +153,9 @@ class Revised(Custom):
             # place of a model, and then changes in our own format too. So a candidate is also good
             # enough if it arrives as the same value as our own format would give.
             arrived = own_data(self._own.lift(plain(own), reading))
-        except REFUSALS:  # pydantic may take it, as it does a dict for one of several dataclasses
+        except REFUSALS:
+            # Our codec refuses the value, but pydantic may take it, as it does a dict in place of
+            # one of several dataclasses.
             return former.lower(value, purpose)
         return candidates.get(repr(arrived), (EXACT, own))
 
@@ -164,7 +176,8 @@ class Revised(Custom):
         if data is None and self.is_optional:
             return None
 
-        # The data may be JSON text. pydantic parses the former format itself, if it is there.
+        # A word may be JSON text, which our own codec needs parsed. If there is a `former` codec,
+        # we leave unmarked text to it, since pydantic parses that itself.
         if type(data) is str and data.startswith(f'["{EXACT}"' if self.former else ("[", "{")):
             data = from_json(data)
 
@@ -252,6 +265,7 @@ def _supply_fields(fields: list[AliasedField], data: dict[str, Any]) -> None:
         if field.own_name and field.stored_name in data.keys() - declared:
             data[name] = data.pop(field.stored_name)
         elif field.missing is not UNSET:
+            # SHOW gives data as pydantic would write them, without our mark or a union's pair.
             data[name] = plain(inner.lower(field.missing, SHOW))
 
 

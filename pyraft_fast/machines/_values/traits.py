@@ -28,7 +28,7 @@ BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyTy
 FIXED_TEXTS = (str, int, PurePath, IPv4Address, IPv4Network)
 # Equal values of these kinds may have different texts, as the decimals 1.5 and 1.50 do.
 SPELLED = {kinds.DateTimeType, kinds.DecimalType, kinds.FloatType}
-USUAL_ORDERS = (vars(object)["__lt__"], tuple.__lt__)  # none at all, or item by item
+USUAL_ORDERS = (vars(object)["__lt__"], tuple.__lt__)  # no `<`, or that of tuples
 
 
 class Traits:
@@ -105,11 +105,14 @@ class Traits:
         )
 
         # We cannot look inside a custom class, so its changes show only when it is encoded.
-        # That holds even for one that has a hash, unless `immutable` lists it.
         self.is_opaque = any(part.is_mutable for part in self._custom)
+        # A foreign class with its own hash does not count as `is_mutable`, and so can be a key. A
+        # write may still change it in place, unless the module `immutable` knows otherwise.
         self.has_changing_hashables = any(part.is_mutable_hashable for part in self._foreign)
 
-        # Immutable classes besides the scalars: markers of absent fields, and those like `Path`.
+        # A loop over a table takes these classes for immutable, besides the scalars. They are the
+        # markers of absent fields, and hashable foreign classes like `Path`. With
+        # `has_changing_hashables`, that is not safe, so the loop must ask that flag first.
         self.leaves = (
             UnsetType,
             type(missing()),
@@ -117,7 +120,13 @@ class Traits:
         )
 
     def _describe_keys(self) -> None:
-        """Find the ways in which equal keys could get different texts, or different keys one."""
+        """Find the ways in which equal keys could get different texts, or different keys one.
+
+        A table stores each item under the text of its key. With `has_spellings`,
+        `has_changing_text` or `has_unsortable_sets`, it must also look for the item under other
+        texts. With `has_sets`, elements are sorted for the text. With `has_mixed_scalars`, two keys
+        may share a text, as 7 and "7" do.
+        """
         # Records that differ only in a field with `compare=False` are equal, but their texts
         # differ.
         compares_all_fields = all(field.is_compared for field in self._fields)
@@ -165,6 +174,8 @@ class Traits:
 
     def _describe_answers(self) -> None:
         parts, records = self.parts, self.records
+        # Such records may be shown with other than their declared fields. `has_extras` marks a
+        # model with extra fields, private attributes, a hook or `use_enum_values`.
         has_own_output = any(record.has_custom_output or record.has_extras for record in records)
 
         # Answers carry True as 1. With `may_show_bools` there may be some to convert. With
@@ -193,6 +204,7 @@ class Traits:
 def holds_secret(codec: Codec) -> bool:
     """Whether a type is or contains a secret such as `SecretStr`, without looking into records."""
     records = {part for part in codec.walk(set()) if isinstance(part, RecordCodec)}
+    # `walk` skips the records, since we pass them as already seen.
     return any(map(_is_secret, codec.walk({*records})))
 
 
@@ -231,6 +243,8 @@ def _may_hide_bools(codec: Custom) -> bool:
     """Whether a codec's data may have a True, which it could not restore if it were sent as 1."""
     if isinstance(codec, Members):
         return any(isinstance(data, bool | list | dict) for data in codec.values)
+    # A mutable foreign type may hold any JSON. We assume that a hashable one, like `Path`, has no
+    # bools. A `Revised` type is judged by its parts, which `Traits` visits too.
     return isinstance(codec, Foreign) and codec.is_mutable
 
 

@@ -139,8 +139,8 @@ class TreeBuilder:
         #
         # There is one exception. If a field is declared as `list["Json"]`, the first type to repeat
         # is that list, as an alternative of the union. A link there would force the union to use
-        # tags, but release 0.8 stores it without them. So an alternative that is written out, and
-        # not named by an alias, is built once more. The link then comes one step further in.
+        # tags, but release 0.8 stores it without them. So an alternative that is written out, which
+        # `resolve` returns unchanged, is built once more. The link then comes one step further in.
         may_link = resolved.hint is not hint or not self._is_alternative()
         if may_link and (link := self.link_to(resolved)):
             return link
@@ -335,6 +335,7 @@ class TreeBuilder:
             return Foreign(hint, self._place)
         codec = Scalar(standard)
         codec.is_foreign = True
+        # Only arguments go through validators, since a validator need not accept its own result.
         if not (self._is_argument and self._has_checks):
             return codec
         self.has_validators = True
@@ -345,7 +346,11 @@ class TreeBuilder:
     # Limits
 
     def _checked(self, codec: Codec, check: Check | None, legacy: Check | None = None) -> Codec:
-        """A codec with its check, and with the one from below level 7 if that differs."""
+        """Wrap a codec in its check, if any. Pass `legacy` if legacy rules need another check.
+
+        The check runs only under a purpose with `has_limits`. So a stored value still loads after
+        the program has tightened its limits.
+        """
         if check is None or not self._has_checks:
             return codec
         self.has_limits = True
@@ -360,8 +365,8 @@ class TreeBuilder:
     ) -> Codec:
         """The codec of `Annotated[hint, *metadata]`, with a check of the `limits` among those.
 
-        The metadata may also tell pydantic how to write a class that nobody knows. A field's
-        `default` need not keep the limits.
+        The metadata may also tell pydantic how to write a class that we refuse. A pydantic field's
+        `default` is exempt from the limits, since pydantic does not normally validate defaults.
         """
         _, storage = stored.split_metadata([*metadata])
         # `Stored` belongs on a record's field or a union's alternative. Those have taken it out
@@ -380,18 +385,23 @@ class TreeBuilder:
         self.has_validators |= self._is_argument and constraints.has_validator(limits)
         check_with = partial(constraints.check_of, hint, limits, self._is_argument, default)
         check = check_with(self._regex_engine(limits))
+        # An argument needs no legacy check, which `Checked` runs only on values that are stored.
         if check is None or self._is_argument:
             return self._checked(codec, check)
 
         if any(map(models.is_validated, self._owners)) and constraints.converts(limits):
             # pydantic checks the limits before its validator changes the value. We see only the
-            # result, which may rightly break them, so we must not check it.
+            # result, which may rightly break them. None would drop the legacy check too.
             check = _unchecked
         # The legacy check judges all limits with Python's operators, and never asks pydantic.
         return self._checked(codec, check, check_with(None))
 
     def _regex_engine(self, limits: Iterable[Any]) -> str | None:
-        """The engine for pydantic's patterns, or None if the limits are not pydantic's."""
+        """The engine for pydantic's patterns, or None if the limits are not pydantic's.
+
+        With an engine, `check_of` lets pydantic judge the limits, except msgspec's. With None, it
+        uses Python's operators. The nearest pydantic class around the annotation decides.
+        """
         for cls in reversed(self._owners):
             if models.is_validated(cls):
                 config = pydantic_internals.config_of(cls)
@@ -424,14 +434,16 @@ class TreeBuilder:
         self._enclosing = hint
         if self._is_argument and models.is_validated(cls):
             self._has_checks = False  # pydantic checks all that is inside it
+        # A class may occur both inside such a model and outside, and then needs two codecs.
         key = (hint, self._has_checks)
         make = partial(self._new_record, hint, cls)
         self._owners.append(cls)
         try:
             if key not in self._records:
-                # A model's serializers may write a field whose class nobody knows.
+                # A model's serializers may write a field whose class we refuse.
                 may_write = models.is_model(cls) and models.has_serializers(cls)
                 self._records[key] = self._or_foreign(hint, make) if may_write else make()
+            # Rebuilding a record skips the validators of attrs, so they run as its limits.
             return self._checked(self._records[key], constraints.attrs_check(cls))
         finally:
             self._has_checks, self._enclosing = had_checks, enclosing
@@ -490,7 +502,9 @@ class TreeBuilder:
     def _pydantic_field(self, cls: Any, name: str, info: Any) -> tuple[Codec, stored.Stored | None]:
         """Like `_plain_field`, for a `FieldInfo`, in which pydantic has split the `Annotated`."""
         metadata, storage = stored.split_metadata(info.metadata)
-        # A validator's result need not meet the limits of its input, so such a field gets none.
+        # A validator's result need not meet the limits of its input, so a field with a validator
+        # gets none, even under legacy rules. The similar test in `_annotated` also covers inner
+        # annotations, but cannot see a `@field_validator`, and keeps the legacy check.
         limits = () if constraints.is_converted(cls, name, info) else metadata
         return self._annotated(info.annotation, metadata, limits, info.default), storage
 
@@ -528,6 +542,7 @@ class TreeBuilder:
             union = _merged([member.bare for member in members], names)
 
             # A name from `Stored` is a mistake unless it has become its alternative's tag.
+            # `misplaced` is a ValueError, so it is not caught below.
             tags = getattr(union, "tags", {})
             if any(tags.get(member) != {TAG: name} for member, name in names.items()):
                 raise stored.misplaced()
@@ -619,7 +634,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
     scalars = [member for member in flat if isinstance(member, Scalar)]
     members: list[Codec] = [member for member in flat if member not in scalars]
     hints = [scalar.hint for scalar in scalars]
-    if Any in hints:
+    if Any in hints:  # it covers all other alternatives
         return scalars[hints.index(Any)]
 
     foreign = [member for member in flat if isinstance(member, Custom)]
@@ -628,6 +643,7 @@ def _merged(given: list[Codec], names: dict[Codec, Any]) -> Codec:
         # A foreign type that is written as a string can still be told from arrays and maps.
         if scalar_count > 1 or (members and not foreign[0].is_text):
             raise TypeError("pydantic's data cannot be told from the other alternatives")
+        # After that test, a second hint can only be None.
         members.append(foreign[0].or_none() if len(hints) > 1 else foreign[0])
     elif hints:
         members.append(Scalar(reduce(operator.or_, hints)))

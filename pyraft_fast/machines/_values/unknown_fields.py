@@ -68,6 +68,9 @@ class UnknownFields:
     The transaction decodes items with `fetch`, and encodes them with `keep`. Both use a purpose
     from `noting(self)`, which makes the codecs call this object for each record. After the write
     come `report` and `clear`. An *original* is a record that the write has fetched or received.
+
+    Most writes meet no unknown field, so the transaction starts to use this object only at the
+    first one. It then reports the values that it has fetched until then.
     """
 
     def __init__(self) -> None:
@@ -105,7 +108,10 @@ class UnknownFields:
         return item.value
 
     def note(self, form: ValueType, data: Any, value: Any) -> None:
-        """Remember the records of a value that was made from these data, such as an argument."""
+        """Remember the records of a value that was made from these data, such as an argument.
+
+        `records_in` walks the data and the value side by side, and pairs each record with its data.
+        """
         for record in records_in(form.codec, data, value):
             self.lifted(record.codec, record.value, record.unknown)
 
@@ -140,6 +146,9 @@ class UnknownFields:
         Pass `is_new` if the write has removed the key before setting it, so that rule 2 is skipped.
         Otherwise the transaction must `fetch` the replaced item first, even if the write has not
         read it. `is_legacy` selects the checks and the format from below level 7.
+
+        `before` has the item's stored bytes, if any. A value that still encodes to them is accepted
+        even if it breaks the current limits, since the write may only have looked at it.
         """
         self._place, self._value = place, value
         self._replaced = None if is_new else self.items.get(place)
@@ -155,6 +164,8 @@ class UnknownFields:
         """
         self._place, self._replaced = place, None
         for record in [*records_in(form.codec, data, value)]:
+            # For a dict, `by_name` returns the data themselves. For an array, it makes a new dict,
+            # whose values we must copy back. Unknown positions come last in it.
             fields = record.codec.by_name(record.data)
             self.lowered(record.codec, record.value, fields)
             if record.codec.is_array:
@@ -251,6 +262,7 @@ class UnknownFields:
         for notice, key in self._notices.items():
             self._counts[command, notice] += 1
             count = self._counts[command, notice]
+            # Only a power of two has a single bit set.
             if count.bit_count() > 1:
                 continue
             where = f"{notice.store_name}[{key!r:.100}]" if notice.store_name else "a timer"
@@ -289,6 +301,7 @@ def without_dropped(form: ValueType, stored: bytes) -> bytes:
         return stored
     data = decode(stored)
     for record in [*records_in(form.codec, data, form.fetch(stored))]:
+        # These are its unknown or extra fields whose paths, like ".lines[].note", are dropped.
         for name in record.undeclared_at(form.traits.dropped):
             del record.data[name]
     return encode(data)
