@@ -13,6 +13,10 @@ others as msgpack. So no command or caller can change a stored object, and each 
 against its type before it is stored. Words and answers are plain data: a Redis client writes `3`,
 `2026-01-31T12:00:00Z`, or JSON for a value that has parts.
 
+The node that receives a call checks its constraints and runs its validators and default factories,
+once (`arguments`). It may replace a word with a *prepared* one, which holds the resulting value. So
+a write that runs twice gets the same arguments, and `read` need not check constraints.
+
 An answer takes one of four ways to its caller, and `take` accepts the result of each:
 
     reply          plain data, which suit any caller
@@ -78,8 +82,9 @@ SHALLOW_BYTES_MAX: Final = 500  # too short to be nested deeply, as each level t
 # may be deeper in Python's stack than the one that stored it.
 SPARE_LEVELS: Final = 100
 INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
-# Begins a word of type bytes that holds an argument as msgpack, checked and complete; see
-# `arguments`. Words from a connection are strings, so no client can send one.
+# Begins a prepared word, which is bytes, and goes on with the argument's msgpack. No client can
+# forge one: Redis words are strings, and a Python client's bytes with this prefix become a string
+# too.
 PREPARED: Final = b"\xc1prepared\xc1"
 # Begins a word that is text, where it would otherwise be read as JSON. No JSON begins like this.
 VERBATIM: Final = "[\0text\0"
@@ -136,6 +141,7 @@ class ValueType:
         self.has_records = traits.has_records
         self.has_limits, self.has_generated = builder.has_limits, traits.has_generated
         # The declared type decides, so a `T` is stored as msgpack even where it stands for `int`.
+        # That matches the data from level 2, which does not fill in type variables.
         self.is_simple: bool = self.declared.kind in SIMPLE
         may_change = traits.allows_setattr or traits.has_changing_hashables
         # If no write can change a value in place, a transaction need not encode it again to look
@@ -202,9 +208,10 @@ class ValueType:
     def parse(self, word: Any, purpose: Purpose) -> Any:
         """Like `read`, for any purpose. Raises ValidationError, or DecodeError for invalid JSON."""
         if purpose.is_argument and self.is_prepared(word):
-            # A prepared word has been validated, so we lift it with CALL, which runs no validators.
-            # We take `lift` from `codec`, and not from `root`, whose class Cython knows: there it
-            # would pass on the compiled method, even if a Python subclass overrides it.
+            # A prepared word has been validated, so we lift it with CALL, which checks neither
+            # validators nor constraints. `lift_as` still notes unknown fields in `purpose`. Do not
+            # pass `self.root.lift`: Cython knows the class of `root`, and would pass on the
+            # compiled method even if a Python subclass overrides it.
             return purpose.lift_as(CALL, self.codec.lift, self.data_in(word))
         return self.root.lift(self.data_in(word), purpose)
 
@@ -253,7 +260,8 @@ class ValueType:
         """Whether reading a word would generate a default. This does not run the factory."""
         if not self.has_generated:
             return False
-        # A probe raises as soon as a factory would run, after it has noted that.
+        # These are the flags of CALL, and two more. With "probe", lifting raises where a factory
+        # would run. With "notes", it first sets `purpose.lacks_generated`.
         purpose = Purpose("call", "zones", "probe", "notes")
         try:
             self.parse(word, purpose)
@@ -310,8 +318,8 @@ class ValueType:
             value = drained(value)
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
 
-        # A connection would send a plain True as `+OK`, so a real boolean travels wrapped in
-        # `Boolean`.
+        # A connection would send a plain True as `+OK`. So it becomes 1, or is wrapped in `Boolean`
+        # if the caller's type could not tell that 1 from a number (`hides_bools`).
         if self.traits.may_show_bools:
             is_exact = is_typed and has_booleans and self.traits.hides_bools
             data = plain.replace_leaves(data, bool, Boolean if is_exact else int)
@@ -324,7 +332,8 @@ class ValueType:
     def pack_reply(self, value: Any) -> PackedAnswer | None:
         """Return the msgpack of a Python caller's `reply`, made in one pass.
 
-        Returns None unless the value has exactly the declared classes. Use `reply` then.
+        Returns None if the type has no records, if it could not restore True from 1, as in
+        `bool | int`, or if the value has other classes than those declared. Use `reply` then.
         """
         if not (self.traits.packs_answers and self.root.fits(value)):
             return None
@@ -394,7 +403,10 @@ class ValueType:
     # Keys of tables
 
     def name(self, key: Any) -> str:
-        """Return the text or JSON under which a key is stored. Raises TypeError."""
+        """Return the text or JSON under which a key is stored. Raises TypeError.
+
+        Items are looked up by this text, so it is part of the stored format and must not change.
+        """
         if type(key) is int:
             return str(key)
         if type(key) is float and key - key != 0:  # infinity or NaN
@@ -473,9 +485,11 @@ class ValueType:
         if type(value) is not self.kind:
             if self.kind is bytes and isinstance(value, str):  # msgspec would take it for base64
                 raise TypeError("it is a str: call .encode()")
+            # Reduce subclasses and numpy's numbers to the standard class. Below level 7 we skip
+            # that, to accept and refuse the same values as release 0.6.
             if not purpose.is_legacy:
                 value = leaves.standard(value)
-                if isinstance(value, Enum) and isinstance(value, self.kind):  # as of (str, Enum)
+                if isinstance(value, Enum) and isinstance(value, self.kind):  # like a StrEnum
                     value = leaves.STANDARD_COPIES[self.kind](value)
             given, value = value, msgspec.convert(value, self.kind)
             if self._is_sampled():
@@ -515,11 +529,12 @@ class ValueType:
                 return before
             raise
 
-        # We add an offset to each time in a named zone, which release 0.6 did not. So an unchanged
-        # value from that release encodes to more bytes than before.
+        # We store a time in a named zone with both the zone's name and its UTC offset. Release 0.6
+        # stores no offset, so an unchanged value from that release now encodes to more bytes.
         may_have_offsets = self._has_zones and type(before) is bytes and len(stored) > len(before)
         if may_have_offsets and self._only_lacks_offsets(before, value):
             return before
+        # The limits on size and depth apply only to a value that has changed.
         if stored == before:
             return stored
         if self._has_two_forms and self._only_has_former_form(before, stored):
@@ -528,7 +543,8 @@ class ValueType:
 
     def _only_has_former_form(self, before: Any, stored: bytes) -> bool:
         """Whether `before` is the same value as `stored`, in pydantic's format of release 0.8."""
-        # Our own format of these types has the text EXACT in it, and pydantic's does not.
+        # Our format of types such as `Iterable` is marked with EXACT, as in ["@exact", [...]].
+        # Pydantic's has no mark.
         mark = encode(EXACT)
         if type(before) is not bytes or mark in before or mark not in stored:
             return False

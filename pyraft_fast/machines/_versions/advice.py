@@ -32,6 +32,7 @@ def warnings(lineage: Lineage) -> Iterator[str]:
             f"{name}.migrate never runs, because its class has version 1; give it a higher one, or "
             "fill a new machine from the `migrate` of another"
         )
+    # `repeats_migrate` means that an earlier version has run the very same function.
     if lineage.next and newest.repeats_migrate:
         yield (
             f"{name} inherits `migrate` through a mixin, so it runs again for version "

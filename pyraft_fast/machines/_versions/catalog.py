@@ -37,9 +37,10 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     # scaled so that 2**32 means all.
     converting: dict[str, int] = {}
     is_frozen: bool = False  # writes are refused while the leader runs `migrate`
-    spare: list[str] = []  # the names of the stores whose spare store is in use
+    spare: list[str] = []  # the names of the stores whose spare store is being loaded or emptied
     # The versions above 1 that the program's other machines had in the release that migrated this
-    # one. They are minimums: a call through `self.other` waits until its target has come that far.
+    # one. A call through `self.other` that names such a version gets TryAgain until its target has
+    # come that far.
     needs: dict[str, int] = {}
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the migration has failed or waits
@@ -49,14 +50,17 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     labels: dict[str, Labels] = {}
     defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
     complete: list[str] = []  # the fields whose values are known to have every default stored
-    # For the fields that are not complete yet: the defaults that their records get, by path.
+    # For the fields that are not complete yet: the defaults that their records' fields had when
+    # they were added, by path. Items that lack a field get that default, even if the class has
+    # another.
     first_defaults: dict[str, dict[str, bytes]] = {}
     # True if the leader has computed the new values of `converting`, which wait in spare stores.
     # With False, the migration is from an old log, and each node runs the converters itself.
     is_computed: bool = False
 
     # The checksums of this version's earlier schemas and labels. Deploying one of those is a
-    # rollback. A -1 is no checksum, but marks a state from level 2.
+    # rollback. A -1 is no checksum. It marks a state from level 2, for which `_legacy` goes on
+    # giving Redis clients that level's answers.
     former: list[int] = []
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
     drops: list[str] = []  # the paths in the `drops` of the recorded class

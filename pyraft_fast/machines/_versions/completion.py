@@ -75,6 +75,7 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
 def completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
     """A stored value with its defaults. It stays as it is if the class cannot read it."""
     try:
+        # `stored` is None if the item is absent, as when a command has deleted it between pages.
         return _complete(view, name, stored, is_urgent) if stored else stored
     except (MemoryError, Interrupted):
         raise
@@ -93,9 +94,10 @@ def _complete(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
     if is_urgent and not notes.lacks_generated:
         return stored
 
-    # An enum's `_missing_` may have supplied a fallback for a member of a newer release. Encoding
-    # the value would then lose that member. Otherwise `rewritten` decodes and encodes it, which
-    # adds the defaults. We use the result only if it can be read back.
+    # `rewritten` adds the defaults by decoding and encoding the value. We skip that if an enum's
+    # `_missing_` has stood in for another release's member, which encoding would overwrite. A
+    # default that does not fit its type, as in `phone: str = None`, makes the result unreadable, so
+    # we discard such a result.
     if notes.lacks_default and not notes.has_fallback:
         with_defaults = rewritten(form, completed)
         if form.can_fetch(with_defaults):

@@ -26,7 +26,7 @@ class Conversion:
         self.spare = table.transaction.databases.enter(table.store_name + SPARE)
 
     def current(self, name: str, stored: Any) -> Any:
-        """A stored value as the new version stores it."""
+        """Return an item's value from the spare store, or `stored` if none is waiting there."""
         found = get_untracked(self.spare.data, name)
         return stored if found is None else found
 
@@ -39,13 +39,19 @@ class Conversion:
 class Converter(Conversion):
     """The leader's work on a table before the switch. `source` names the old table's store.
 
-    For a large table, the driver calls `follow`, and then sends what `take` returns through the
-    log. `follow` registers us among the table's indexes, so we hear of each write, and have the
-    methods of a `View`. A small table is converted all at once, in `begin_switch`.
+    Items are converted in one of three ways:
+
+    - Ahead, for a large machine. The driver calls `follow`, and sends the results of `take` through
+      the log. `begin_switch` converts the rest.
+    - All at once in `begin_switch`, for a small machine.
+    - On demand in `current`, if neither method was called, as in a rehearsal or a large `migrate`.
+
+    To hear of writes, `follow` adds us to the table's indexes in `transaction.views`. So we have
+    an index's `table`, `update`, `stop` and `restart`.
     """
 
-    # Only the views whose `table` is set are built by the node and asked to check writes. With
-    # None, we are just told of changes.
+    # If an index's `table` is the table in use, the node calls `start` to fill the index, and
+    # `check` to let it refuse a write. We have neither method, and None matches no table.
     table = None
 
     def __init__(self, table: StoredDict, convert: Convert, source: str) -> None:
@@ -75,8 +81,9 @@ class Converter(Conversion):
     def stop(self) -> None:
         """Do nothing, since we must hear of all writes until `close`.
 
-        `Lineage.stop_views` calls this on all views of a table before its store may be swapped,
-        even for a trial run. An index then forgets its entries.
+        This tells an index to forget its entries, because renamed tables are about to swap stores.
+        It can come before the switch: each run of `migrate`, even one whose result is thrown away,
+        swaps them on the leader, and swaps them back before any other command runs.
         """
 
     def restart(self) -> None:

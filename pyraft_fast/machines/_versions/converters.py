@@ -158,6 +158,7 @@ def guarded_step(release: Release, field: str, stored: CatalogEntry) -> FieldMig
     step = release.written_shape.steps[field]
     table = release.tables.get(field)
     decimals = release.machine._work.decimals
+    # A timer's arguments have the types of the write that it calls, so it gets its own checks.
     if isinstance(table, TimerTable):
         function = _checking_calls(step, table, partial(release.timer_losses, stored=stored))
         return step._replace(function=like_a_command(decimals, function))
@@ -167,6 +168,7 @@ def guarded_step(release: Release, field: str, stored: CatalogEntry) -> FieldMig
     # If the return annotation is a record, None can only be a mistake.
     if step.returns_record:
         function = _returning(function)
+    # `_check_kept` uses these names to find stored fields that only the new type declares.
     kept = frozenset(form.traits.field_names)
     return step._replace(function=like_a_command(decimals, function), kept=kept)
 
@@ -186,6 +188,7 @@ def _checking_calls(
         problems = losses_of(old.command)
         before = deepcopy(old) if problems else None  # the converter may change it in place
         new = step.function(old)
+        # By returning an equal copy, the program confirms that the arguments are right as they are.
         if problems and new is old and new == before:
             advice = "change its arguments, or return a copy if they are right"
             raise CommandError(f"{problems[0]}; {advice}")

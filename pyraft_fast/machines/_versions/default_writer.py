@@ -85,7 +85,9 @@ class DefaultWriter:
 
     def _store(self, view: StoreView, names: list[str]) -> Iterator[None]:
         """Send one page at a time. If one is lost, stop: the next read asks again."""
-        if view.conversion is not None:  # the store still has an earlier version's items
+        # After a switch, `view.data` has the earlier version's values until the converted ones are
+        # moved in. `pages` reads it directly, and would decode those with the wrong class.
+        if view.conversion is not None:
             return
 
         loop, machine = self._cluster.loop, view.store_name.partition(".")[0]

@@ -96,6 +96,7 @@ class Description:
         """
         calls: dict[str, Labels] = {}
         for name, method in self.shape.methods.items():
+            # `numbers` has a key for each member of the command's enums, even if its value is text.
             if method.numbers or (method.is_write and self.shape.timers):
                 places = {
                     parameter.name: f"argument {at}"

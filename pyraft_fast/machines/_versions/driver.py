@@ -18,6 +18,13 @@ the seconds that they want to wait. A job raises TryAgain if its step was lost, 
 first, or the nodes' classes have changed. The next `start` then chooses a job anew. A failure of
 the program's code or of the disk is recorded as the entry's `problem`, and retried after a pause.
 
+`entry.has` tells the kind of a recorded problem. FAILED marks the failure of any of this machine's
+jobs, but not a wait for another machine. NEEDS_OTHER adds that `migrate` has called a version that
+is not in charge yet, and ENDED_EARLY that a child process has died.
+
+The *guard* watches the program's code in this process, as it does for writes. It interrupts a call
+at its time limit, and declines one that it suspects of having stalled or crashed a node.
+
 The steps that jobs submit are methods in `steps`:
 
 - "note" replaces the catalog entry.
@@ -28,7 +35,8 @@ The steps that jobs submit are methods in `steps`:
   which refuses them.
 
 "switched" is proposed under the name COMPUTED_STEP, so that the write pipeline runs `migrate` for
-it. All others go straight into the log, under MIGRATE.
+it. All others go straight into the log, under MIGRATE. Each step names the entry's `serial`, takes
+effect only at that number, and raises it by one.
 
 `cluster` is our access to the node. Its `propose` sends an entry to the log and reports no outcome,
 so `_submit` watches the catalog. `machine_offers()` has the classes that each active node has
@@ -173,6 +181,7 @@ class MigrationDriver:
             finally:
                 self._phase = 0
 
+        # Under `pyraft-fast dev`, tell a developer who has edited a migration after it has run.
         release = lineage.newest
         if lineage.entry.version == release.version and self._remember_code(release):
             self._cluster.host.log_warn(
@@ -183,6 +192,7 @@ class MigrationDriver:
     def _report(self, error: Exception) -> Job:
         """Record why a job has failed, and let the machine take writes again."""
         entry, problem = self._lineage.entry, failure_text(error)
+        # A retry that fails in the same way is not reported again, unless we must end a freeze.
         if problem != entry.problem or entry.is_frozen:
             self._cluster.host.log_error(f"{self._lineage.name}: {problem}{cause_text(error)}")
             yield from self._update_entry(problem=problem, is_frozen=False)
@@ -202,10 +212,12 @@ class MigrationDriver:
         following = lineage.next
         release = lineage.releases.get(lineage.active)
 
-        # First finish or clear away what a migration has left.
         # No job is running, so a frozen machine is left over from one that was interrupted.
         if entry.is_frozen:
             return self._update_entry(is_frozen=False)
+        # Between jobs, `spare` lists only garbage: the values that an abandoned attempt has loaded,
+        # or the old data after a switch. The switch takes the converted tables off that list and
+        # puts them into `converting`, so "discard" leaves the values that "move" needs.
         if entry.spare:
             return self._submit(MIGRATE, "discard")
         if entry.converting and entry.is_computed:
@@ -225,8 +237,8 @@ class MigrationDriver:
         if shared is not None:
             # The rollout is over, so the next one may unblock the same fields again.
             self._unblocked.clear()
-        # A conversion that is still left here is from an old log, and `_legacy` finishes it. At an
-        # old level that is the only possible job, so without a conversion we get None.
+        # A conversion without `is_computed` is from an old log, and `_legacy` finishes it. Below
+        # level 5 no other job may begin, so there this returns None if nothing is converting.
         if entry.converting or self._awaits_level():
             return self._finish_old_conversion(shared)
         job = self._due_during_rollout(usable, entry) if shared is None else self._due_for(shared)
@@ -239,6 +251,7 @@ class MigrationDriver:
             if (obstacle := self._obstacle()) and not entry.has(Problem.FAILED):
                 return None if entry.problem == obstacle else self._update_entry(problem=obstacle)
             return self._migrate(following)
+        # No job is due, as after the rollback of a failed release, so clear any recorded problem.
         return self._update_entry(problem="") if entry.problem else None
 
     def _due_during_rollout(self, usable: Release | None, entry: CatalogEntry) -> Job | None:
@@ -263,7 +276,7 @@ class MigrationDriver:
         return self._complete(shared, fields[0]) if fields else None
 
     def _awaits_level(self) -> bool:
-        """Whether the cluster is still at an old level, where no migration may begin."""
+        """Whether the cluster is still below level 5, where no migration may begin."""
         return not self._lineage.transaction.current_rules().computes_writes
 
     def _finish_old_conversion(self, release: Release | None) -> Job | None:
@@ -314,9 +327,10 @@ class MigrationDriver:
         """Store a field's missing defaults and delete what it drops. Then record it as complete."""
         serial = self._lineage.entry.serial
         yield from self._fill(release, field)
-        # Each "fill" step raises the serial, so this says whether we have sent any values. If so,
-        # and the field has generated or first defaults, the step "filled" makes the feed's readers
-        # start over. The feed does not report those defaults, and readers cannot know them.
+        # Each "fill" step raises the serial, so this says whether we have sent any values. The feed
+        # does not report them, since its readers fill in defaults from their own class. That gives
+        # wrong values if a default is generated, or has changed since its field was added. For such
+        # a field, "filled" therefore makes the readers start over.
         has_changed = self._lineage.entry.serial != serial
         yield from self._submit(MIGRATE, *self._lineage.filled(release, field, has_changed))
 
@@ -359,6 +373,7 @@ class MigrationDriver:
 
         if page is NotImplemented:
             self.progress = f"filling {field} in a separate process"
+            # The child inherits the generator, and so continues after the pages sent above.
             with closing(self._fork(lambda: pages)) as child:
                 yield from self._join(child, release)
                 for page in child.results():
@@ -509,11 +524,11 @@ class MigrationDriver:
         nid = self._cluster.host.nid
         name = f"before-{self._lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
-        # We normally wait until the backup is on disk. The exception is a small machine in a
-        # cluster of one node. With no peers to wait for, that node expects to switch at once, and
-        # accepts the new class's writes while `Registry.is_due`. Waiting would let them get ahead
-        # of the switch. The snapshot's child is forked first, so it has the old data, but a crash
-        # may lose its file (docs/edge-cases.md). If that fork is delayed, `_save` waits anyway.
+        # We wait until the backup is on disk, except for a small machine in a cluster of one node.
+        # Such a node accepts the new class's writes as soon as the migration is due, because it
+        # counts on the switch being logged first. A wait here would let those writes overtake the
+        # switch. The backup still has the old data, since `_save` returns only once they are
+        # captured, but a crash may lose its file (docs/edge-cases.md).
         yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
         return f"{path} on node {nid}"
 
@@ -563,8 +578,8 @@ class MigrationDriver:
                 yield from self._submit(MIGRATE, "load", store_name, items)
 
         yield from self._await_others(PREPARED, leases.extend_if_due)
-        # Besides its level, the cluster agrees on a version for each command. The last argument
-        # lists changes to those versions, which only old logs have.
+        # The empty dict stands for changes to the versions of single commands. It is part of this
+        # step's format, but only old logs have anything in it.
         yield from self._switch(migration.release, MIGRATE, "replace", entry.encode(), {})
 
     def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
