@@ -7,8 +7,8 @@ two names share a word. For all other pairs, the module `renames` only produces 
 
 `Release.evolution` makes an `Evolution` for one field of a machine. It calls `compare_field` if
 both classes have that field, `bring_back` if only the new one does, and `remove` if only the old
-one does. Any loss makes the node refuse the class, unless it is a *rollback*: a class of this
-version that has been recorded before, as its checksum in `CatalogEntry.former` shows. Undoing a
+one does. A loss in a field that has data makes the node refuse the class, except in a *rollback*.
+That is a return to a class of this version whose checksum is in `CatalogEntry.former`. Undoing a
 widening or an addition can look like a loss, and a program must be able to leave a bad release.
 
 `aligned` expands the references in two large descriptions, and leaves small ones as they are.
@@ -90,6 +90,7 @@ class Evolution:
         if where.endswith(KEYS):
             losses = list(differences(where, old, new, _may_widen_keys(where, old, new)))
             if not losses:
+                # With `may_grow`, `differences` also accepts new fields that have a default.
                 added = sorted(record_fields(where, new) - record_fields(where, old))
                 losses = [f"{path} is new, but keys are stored without it" for path in added]
             self.losses += losses
@@ -179,10 +180,11 @@ class Evolution:
         heirs = [] if path in self._dropped else self._heirs(where, part, old, came)
         # An heir that is in `earlier` is a field that comes back, as in a rollback.
         unseen = [other for other in heirs if where + other not in self._earlier]
+        # With an unseen heir, we take the field for renamed, and do not list it as removed.
         if not unseen:
-            # A rollback goes ahead in spite of any losses, so the catalog needs this even if we
-            # report one below. With an unseen heir, we take the field for renamed and not for
-            # removed: a rollback's returning fields are in `earlier` if they have left data.
+            # Suppose a release replaced `title` by a new `subject`, and is rolled back. The
+            # returning `title` is an heir of `subject`, so we report a loss below. But a rollback
+            # ignores losses, so the catalog must still learn that `subject` has left data.
             self.removed[path] = old
         if not heirs:
             return ""
@@ -247,6 +249,8 @@ class Evolution:
             return True
         trial = Evolution({}, {}, ())
         trial.compare_field("", old, new)
+        # Removed fields count here. Otherwise a record whose fields all have defaults could pass
+        # for one with which it shares no field.
         return not (trial.losses or trial.removed)
 
 

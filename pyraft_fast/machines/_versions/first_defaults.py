@@ -46,6 +46,7 @@ def constant_defaults(form: ValueType) -> dict[str, bytes]:
             # over the default. `default` is a function of the preceding fields' values. A constant
             # needs none of them, so we pass an empty dict.
             value = field.default({}) if field.default and field.missing is UNSET else field.missing
+            # STORE checks the type, so a default that does not fit its field is left out.
             found[path] = encode(codec.lower(value, STORE))
     return found
 
@@ -88,14 +89,17 @@ class FirstDefaults:
         append the class's own defaults too, up to the first generated one.
         """
         codec, data, size = record.codec, record.data, len(record.data)
+        # `lacking` has the declared fields that the data lack, in the order of the class.
         for field, inner in record.lacking:
             first = self._first.get((codec, field.stored_name))
             if not codec.is_array:
                 if first is not None:
                     data[field.stored_name] = decode(first)
             elif field.is_generated:
+                # Appending it would make a value that was just made up look like a stored one.
                 break
             else:
+                # Unlike STORE, ENCODE is lenient about a default that does not fit its type.
                 own = inner.lower(getattr(record.value, field.name), ENCODE)
                 data.append(own if first is None else decode(first))
         return len(data) > size

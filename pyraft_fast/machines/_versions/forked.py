@@ -64,7 +64,10 @@ class ForkedJob:
         return self._child.is_running()
 
     def results(self) -> Iterator[Any]:
-        """The function's results. Raises its CommandError, or StorageError if the child died."""
+        """Yield the function's results, and log its warnings. The child must have exited.
+
+        Raises CommandError for an exception in the function, or StorageError if the child died.
+        """
         file = self._child.channel
         file.seek(0)
         while length := int.from_bytes(file.read(LENGTH_BYTES), "big"):

@@ -131,9 +131,11 @@ class Lineage:
         # Returns the name of a machine whose migration may fill this new one, or "".
         self.awaited = partial(awaited_by, self)
 
-        # The migration that this node has prepared as the leader.
+        # The leader's driver puts its `Migration` here while it submits the switch, so that
+        # `Registry.compute_switch` can run it.
         self.migration: Any = None
-        # The last step that took effect, with its arguments.
+        # The last step that took effect, with its arguments. `steps` sets it, and the driver checks
+        # that it is the one that it has proposed.
         self.last_step: list[Any] = []
 
         self._stored: bytes | None = None  # the bytes from which `_entry` was decoded
@@ -172,10 +174,13 @@ class Lineage:
     def _set_up_defaults(self, release: Release) -> None:
         """Tell a class's stores which defaults apply, and where generated ones may be missing."""
         fields = release.machine._fields
+        # A single value that was never assigned reads as its entry in `defaults`. These are
+        # encoded, so they come from `written_shape`, the class with this level's encodings.
         fields.defaults = release.written_shape.defaults | self._kept_defaults(release)
         self._set_up_first_defaults(release)
 
         lacking = set(release.with_generated) - self._complete_fields(release)
+        # All single values share one view, and so one flag.
         fields.is_incomplete = bool(lacking - release.tables.keys())
         for name, table in release.tables.items():
             table.is_incomplete = name in lacking
@@ -208,6 +213,8 @@ class Lineage:
         if not (release.dropped and entry.schema):
             return True
         if self.transaction.current_rules().records_drops:
+            # The entry's `drops` has the paths that the recorded class names, and its `dropped`
+            # those that the leader has already deleted.
             return release.dropped.keys() <= {*entry.drops, *entry.dropped}
         declared = (path for pair in entry.schema.items() for path in record_fields(*pair))
         return release.dropped.keys().isdisjoint(declared)
@@ -250,7 +257,11 @@ class Lineage:
                 view.first_defaults.add(view.form_of(field), dict(changed))
 
     def _complete_fields(self, release: Release) -> set[str]:
-        """The fields whose values lack none of the defaults of a class."""
+        """The fields whose values are known to lack none of the defaults of a class.
+
+        `entry.complete` holds only for the recorded types. A class with another type for a field
+        may have added defaults to it.
+        """
         entry = self._entry
         names = self._kept_fields(release).intersection(entry.complete) if entry.complete else set()
         # A timer stores a command's arguments. If the commands have changed, the records among
@@ -397,6 +408,9 @@ class Lineage:
         """
         entry = self._entry
         schema = self._entry.schema_with_removed
+        # `withdrawn(before, now)` returns the members whose numbers `now` lacks. We pass those
+        # that were withdrawn earlier, and those of the recorded class. A field that is empty, or
+        # that the migration converts or drops, keeps no old numbers.
         members = {
             name: withdrawn(
                 [entry.withdrawn_from(name), entry.labels.get(name, {})],
@@ -457,6 +471,7 @@ class Lineage:
         ):
             return False
 
+        # Only the names count, since a recorded default stays when the class changes its own.
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
         # If the class no longer drops a path, the entry must stop listing it as done. Otherwise a
         # later class that drops it again could skip the deletion.
@@ -478,7 +493,8 @@ class Lineage:
         return sorted(release.dropped.keys() - done)
 
     def incomplete(self, release: Release) -> list[str]:
-        """The fields that are due to be completed for the class in charge; see `completion`."""
+        """The fields in whose values the leader must still store defaults, or carry out `drops`."""
+        # `release.dropped` maps a path such as "users[].phone" to its field, "users".
         dropping = [release.dropped[path] for path in self._dropping(release)]
         filling = [name for name in release.with_defaults if name not in self.entry.complete]
         return filling + dropping
@@ -535,6 +551,7 @@ class Lineage:
         # Data without a stated version are from a class that declares none, which means version 1.
         if stated or self._fields or any(table.data for table in self.newest.tables.values()):
             return stated or 1
+        # This also searches the tables that the newest class does not declare.
         return catalog.stored_version(self.transaction.databases, self.name)
 
     @property
@@ -666,6 +683,7 @@ class Lineage:
             having = [
                 release.version for release in self.releases.values() if name in release.methods
             ]
+            # The command belongs to at least one of our classes. We report the newest of them.
             return self.mismatch(name, having[-1], active)
         return self.mismatch(name, version, active) if 0 < version < active else None
 
@@ -675,6 +693,8 @@ class Lineage:
         It is TryAgain if the coming migration will let the call run, and otherwise a CommandError.
         """
         text = f"'{name}' of version {wanted} was not executed: {self.name} has version {active}"
+        # A caller that is ahead of the state can wait for the migration. One that is behind has
+        # reason to wait only if a newer class is coming whose `since` covers its version again.
         newest = self.newest.methods.get(name) if active < self.newest.version else None
         if wanted < active and not (newest and newest.serves(wanted)):
             return CommandError(f"{text}; upgrade the caller")
@@ -684,8 +704,9 @@ class Lineage:
     def admit(self, release: Release, method: Method, called: str) -> bool:
         """Raise unless `method` may run now. Returns whether `stamp` has changed the state.
 
-        `called` is the name as the caller sent it, such as "seats.sell@2". For a write the verdict
-        depends on replicated data alone, so all nodes reach the same one.
+        `called` is the name as the caller sent it, such as "seats.sell@2". The verdict may depend
+        on this program's other classes, since only one node runs the call. In old logs, every
+        node runs each write, so all must reach the same verdict; see `check_pin`.
         """
         version = self.version or release.version
         if version != release.version:
@@ -745,7 +766,8 @@ class Lineage:
     def admit_other(self, caller: Lineage, wanted: int) -> Machine:
         """Return the machine in charge, for `self.other(...)` in a command of `caller`.
 
-        `wanted` is the version of the class that the command names. Raises TryAgain.
+        `wanted` is the version of the class that the command names. Raises TryAgain. `_machines`
+        then checks `conflict`, and limits a version below `wanted` to its unchanged commands.
         """
         transaction = self.transaction
         active = self.active
@@ -786,6 +808,7 @@ class Lineage:
         running command, and `before` gives the field's value without that command's changes.
         """
         fields = release.machine._fields
+        # This is 0 for a class that states no version. Its data count as version 1 anyway.
         version = release.machine.machine_version
         if not version or self.entry.version or fields.before(VERSION) == version:
             return False

@@ -54,6 +54,7 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
             if not host.proposed:
                 continue
 
+            # There is only one, since a job waits after each proposal and thereby ends its turn.
             yield host.proposed.pop()
             # Each applied step raises the serial, so the caller has failed to commit this one.
             if lineage.entry.serial == before.serial:
@@ -97,6 +98,7 @@ class LocalHost:
         self.proposed.append(words)
 
     def save(self, saved: Future, path: str) -> bool:
+        """Never called, since `LocalDriver._back_up` writes no snapshot."""
         return False
 
     def switched(self) -> None:

@@ -46,7 +46,8 @@ class Signature(msgspec.Struct, array_like=True):
     """The parameters and the answer of a write."""
 
     # A checksum of the write's parameters and answer, and of its machine's whole schema and labels.
-    # So a new field in the state changes it too. `_code_of` adds these up for a batch.
+    # So a new field in the state changes it too. It covers each of the node's classes that has this
+    # write. `_code_of` adds these up for a batch.
     code: int
     version: int
     since: int  # the version since which it has meant the same
@@ -67,6 +68,8 @@ class Signature(msgspec.Struct, array_like=True):
             return False
         if not is_typed and self.renames[: len(older.renames)] != older.renames:
             return False
+        # `differences` reports nothing if a type is the same, or has only gained alternatives or
+        # fields with a default. Our additional parameters are optional, as `least` has shown.
         for (old_name, old), (name, new) in zip(older.parameters, self.parameters, strict=False):
             if name != old_name or any(differences(name, old, new)):
                 return False
@@ -126,7 +129,10 @@ class Outlines(PeerReleases):
         return bool(self._newer_than_sender([OWN], names, code))
 
     def newer_node(self, names: Sequence[str], code: int, nids: Collection[str]) -> str:
-        """Return a node that can run the batch, and is newer than its sender and us; or ""."""
+        """Return a node that can run the batch, and is newer than its sender and us; or "".
+
+        `learn` must have been called for each of `nids`.
+        """
         return min(self._newer_than_sender(nids, names, code), default="")
 
     def _newer_than_sender(self, nids: Iterable[str], names: Sequence[str], code: int) -> list[str]:
@@ -209,6 +215,7 @@ class Outlines(PeerReleases):
         outline = Outline({}, {})
         for machine, version in in_charge.items():
             release = self._lineages()[machine].releases[version]
+            # We use `current`, the description from level 9 on, whichever kind the catalog has.
             fields = _fields_of(release.current.schema)
             outline.machines[machine] = StateOutline(version, release.current.checksum, fields)
             for name, method in release.methods.items():

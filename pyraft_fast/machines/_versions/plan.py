@@ -185,7 +185,9 @@ class Plan:
         source, description = self.steps[name].source, self.release.description
         is_table = name in self.release.tables
 
-        # Describe the field as the converter reads it: its own type, under the new class's keys.
+        # Describe the field as the converter reads it: its parameter's type, under the new class's
+        # keys. The catalog may still describe types as release 0.8 does. Unlike `self.steps`,
+        # `description.shape` then has that release's codecs, so that the two can be compared.
         parameter = description.shape.steps[name].old
         taken = stored_type(parameter, description.is_former)
         names = labels(parameter.codec, "[]" if is_table else "", description.is_former)
@@ -194,11 +196,14 @@ class Plan:
             own = self.release.labels.get(name, {})
             names |= {path: label for path, label in own.items() if path.startswith(".keys()")}
 
+        # This comparison is strict: the parameter may be wider, but may lack no recorded field.
         problems = losses(source, self.stored.schema[source], taken)
         # Records may still hold fields that an earlier release removed. A converter would lose
         # those in silence, so it must take them, or the class must drop them.
         for path in sorted(self.stored.removed.keys() - record_fields(source, taken)):
             inner = path.removeprefix(source)
+            # The "." or "[" selects the paths inside `source`. `drops` names them under the target
+            # field: if `users` becomes `people`, "users[].phone" is dropped as "people[].phone".
             if inner.startswith((".", "[")) and name + inner not in self.release.dropped:
                 problems.append(
                     f"{path} is stored, but its parameter's type lacks it; declare it there, "
@@ -233,7 +238,10 @@ class Plan:
                 )
 
     def check_targets(self) -> None:
-        """Raise CommandError if a converter moves a field into one that has data."""
+        """Raise CommandError if a converter moves a field into one that has data.
+
+        `_legacy` calls this by itself when it replays a migration from an old log.
+        """
         for name, step in self.steps.items():
             if step.source != name and self.holds(name):
                 raise CommandError(f"converting {step.source} would overwrite the data in {name}")

@@ -285,7 +285,10 @@ class Registry(MachineVersions):
 
     @property
     def is_due(self) -> bool:
-        """Whether all nodes are ready for a migration that has not happened or failed yet."""
+        """Whether all nodes are ready for a migration that has not happened or failed yet.
+
+        Meanwhile a cluster of one node accepts the new class's writes, as it is about to switch.
+        """
         return any(
             lineage.next
             and not lineage.entry.problem
@@ -314,6 +317,7 @@ class Registry(MachineVersions):
 
         With `is_lenient`, the node accepts changed code, so any class of the right version will do.
         """
+        # These steps run none of the program's code, so they need no class.
         if name == MIGRATE:
             return self.apply
 
@@ -345,6 +349,8 @@ class Registry(MachineVersions):
             self.executor.apply(words, unpack_result(result.data))
             return
 
+        # `rules` is brought up to date when a command begins, and the level may have risen since.
+        # `computes_writes` is False only in old logs, which have other steps.
         self._transaction.follow_level()
         if self._transaction.rules.computes_writes:
             MigrationSteps(self._transaction, words[1], self.lineages).apply(*words[2:])
@@ -357,6 +363,8 @@ class Registry(MachineVersions):
         The write pipeline calls this. Raises TryAgain unless this node has prepared that very step.
         """
         lineage = self.lineages[words[1]]
+        # The driver sets `migration` only while it waits for its switch. `words[2]` is the serial
+        # of the catalog entry for which that switch was made.
         if lineage.migration is None or lineage.entry.serial != words[2]:
             raise TryAgain("another step came first")
         # The last word is True for a small machine, whose switch carries all converted values.
@@ -391,6 +399,7 @@ class Registry(MachineVersions):
         if entry.is_frozen:
             return "read-only while it runs"
         if entry.converting:
+            # Each table's progress runs from 0 to END.
             tables = entry.converting.items()
             return ", ".join(f"converting {field}: {done / END:.0%}" for field, done in tables)
         driver = self._drivers.get(name)
