@@ -203,6 +203,8 @@ class Lock:
         if self._renewing is not None:
             self._renewing.cancel()
         was_held = self.is_held
+        # A cancelled task must end promptly even if the cluster is down, so it waits only briefly.
+        # The release then goes on in the background.
         seconds = CLEANUP_SECONDS if isinstance(error, asyncio.CancelledError) else None
         try:
             if not self._is_inherited:
@@ -229,6 +231,8 @@ class Lock:
     def _begin(self, cluster: Any) -> None:
         """Reset the state for a new block. Raises RuntimeError if another block is using it."""
         locks = cluster[Locks]
+        # A fork may have copied `_in_use` while a block of the parent held it. The child starts
+        # afresh, and competes for the lock under an owner name of its own.
         if self._is_inherited:
             self._in_use = threading.Lock()
             self._held_until = 0.0
@@ -246,6 +250,8 @@ class Lock:
         """Ask for the lock. Returns a token or None; under `async with`, an awaitable for that."""
         self._asked_at = steady_seconds()
         wait = None if self.wait is None else max(0, self._wait_deadline - self._asked_at)
+        # This is safe to repeat after a lost answer. An owner that already holds the lock gets the
+        # same token and a fresh lease.
         return self._locks.take(self.name, self._owner, self.lease, wait)
 
     def _record_token(self, token: int | None) -> None:

@@ -99,6 +99,7 @@ class Queue(Machine):
         """Takes a job for `lease` seconds; nil if none arrives within `wait`."""
         jobs = self._lease_jobs(1, lease)
         if not jobs:
+            # This never returns: the command is undone, and later runs again or answers None.
             self.wait(wait, line="take")
         return jobs[0]
 
@@ -157,6 +158,8 @@ class Queue(Machine):
         del self.leases[id]
         # A job in its last attempt is in `failed`, and has nothing to wait for.
         if delay > 0 and id in self.jobs:
+            # This raises until the cluster is upgraded to release 0.7, since a leader of 0.6 would
+            # ignore the fields for delays. The error undoes the write, so the lease stays.
             check_upgraded(self, "a delay")
             del self.taken[id]
             self.delay_ends[id] = self.now.timestamp() + delay
@@ -177,6 +180,7 @@ class Queue(Machine):
             # still stuck in the old attempt 1 could end the lease of the new one.
             job.attempts += self.attempts_per_retry.setdefault(id, job.attempts)
         else:
+            # A node of release 0.6 may still lead, and would not maintain `attempts_per_retry`.
             job.attempt = 0
         self.jobs[id] = self.failed.pop(id)
         self.again[id] = True
@@ -270,7 +274,7 @@ class Queue(Machine):
         # Only a new job makes this method change the state, and only in `done`: the other callers
         # first check for a lease, which a new job lacks. `take` expects every id above `begun` to
         # exist. So if `begun` is 3 and job 6 is about to be removed, we move 4 and 5 to `again`,
-        # and go on after 6.
+        # and go on after 6. Below UNTAKEN_JOBS, the gap stays, as it does on older nodes.
         if id > self.begun and self._work.store.level >= rules.UNTAKEN_JOBS:
             self.again.update(dict.fromkeys(range(self.begun + 1, id), True))
             self.begun = id

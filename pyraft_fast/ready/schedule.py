@@ -83,7 +83,9 @@ class Schedule(Machine):
     passed: int = 0  # the last slot whose jobs have been woken
 
     # The last claimant of each job's current run. A job counts as *claimed* while it is listed
-    # here, even after its lease has expired. This stays empty until the cluster `is_upgraded`.
+    # here, even after its lease has expired. This stays empty until the cluster `is_upgraded` to
+    # release 0.7, since a leader of 0.6 would not keep it up to date. `renew` and `give_back`
+    # depend on it, so `check_upgraded` refuses them until then.
     claim_owners: dict[str, str]
     next_starts: dict[str, datetime]  # the new `first` of jobs that were changed while claimed
     withdrawn_runs: Table[str, bool]  # runs that were cancelled or replaced while claimed
@@ -168,6 +170,7 @@ class Schedule(Machine):
             self.wait(wait, line="claim")
 
         run = self.runs[next(iter(self.awake))]
+        # Unlike a lease of `Queue`, this one ends at a fixed time, even if the cluster is down.
         self._sleep(run.name, self.now + timedelta(seconds=lease))
         if is_upgraded(self):
             self.claim_owners[run.name] = owner
@@ -211,6 +214,8 @@ class Schedule(Machine):
             if self._remembers_withdrawn():
                 self.claim_owners.pop(name, None)  # or `cancel` would record it as withdrawn
             return self.cancel(name)
+        # `every` changed the job while this run was claimed, and left the new times for us to
+        # apply.
         if name in self.next_starts:
             self._move_run(run, self.next_starts[name], run.every)
             return True
@@ -247,6 +252,7 @@ class Schedule(Machine):
         # division gives seconds.
         lease_end = self.asleep.get(name, 0) % PART_STEP / SLOTS
         key = _key_of(self.runs[name])
+        # Unlike an assignment, `set` logs no warning if the key already has a deadline.
         self.withdrawn_runs.set(key, True, keep_expiry=False)
         self.withdrawn_runs.expire(key, max(0, lease_end - self.now.timestamp()) + DAY_SECONDS)
 

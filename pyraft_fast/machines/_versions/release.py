@@ -100,6 +100,8 @@ class Release:
         self.shape = shape_of(type(machine))
         self.current = Description(self.shape, is_former=False)
         # Whether the catalog describes types as release 0.8 does. `Lineage` keeps this up to date.
+        # It stays True at level 9 until the class is recorded anew, whereas `written_shape` follows
+        # the level at once.
         self.has_former_entry = False
         self._former_shape = former_shape
 
@@ -152,6 +154,7 @@ class Release:
     def _lacks_generated(self, field: str) -> bool:
         view = self.part_of(field)
         notes = noting()
+        # `Lineage` clears this flag once the catalog says that all generated defaults are stored.
         if not view.is_incomplete:
             return False
         names = reversed(dict.keys(view.data)) if field in self.tables else [field]
@@ -167,9 +170,10 @@ class Release:
         """Return the fields whose generated defaults can be stored even during a rollout.
 
         Suppose `Order.id` is the only generated default in `orders`. Then `orders` qualifies if its
-        recorded type already has an `id`; we compare names, and not whole paths. All nodes have
-        then had that `id`, so it is not only this node's class that wants it. A field is left out
-        if this class drops a path in it, and waits for the full pass in `completion`.
+        recorded type already has an `id`; we compare names, not whole paths. A class is recorded
+        only once all nodes have it, so they have all agreed on that `id`, even if their classes
+        differ now. A field is left out if this class drops a path in it, and waits for the full
+        pass in `completion`.
         """
         recorded = set()
         candidates = set(self.with_generated) - set(self.dropped.values())
@@ -243,7 +247,7 @@ class Release:
 
         It is None if it equals the current one, or if a type is too large to describe in that way.
         """
-        # `homes_in` is empty unless a type has more than 10,000 paths.
+        # `homes_in` is empty unless a type has too many paths to write them all out.
         if any(homes_in(form.codec) for form in self.shape.forms):
             return None
         return None if self.former.checksum == self.current.checksum else self.former.checksum
@@ -262,15 +266,17 @@ class Release:
         """Return why this class cannot use a field as the catalog describes it; empty if it can.
 
         We compare the types first, and then what their values stand for. Without `may_grow`, even a
-        wider type or a new field with a default is a loss.
+        wider type or a new field with a default is a loss. Only old logs need that, for a class
+        that states its version: nodes then took equal versions to mean equal types.
         """
         rules = self.machine._work.current_rules()
-        # `Evolution` allows removed fields, which the catalog can record only from level 6. Old
-        # logs get the stricter `schema.losses`. That needs a recorded type, so a field without one
-        # always goes to `Evolution`, which checks it against the data of removed fields.
+        # Old logs, in which `computes_writes` is False, get the stricter `schema.losses`. That
+        # needs a recorded type, so a field without one always goes to `Evolution`, which checks it
+        # against the data of removed fields.
         if field not in stored.schema or (may_grow and rules.computes_writes):
             evolution = self.evolution(field, stored)
             problems = [*evolution.losses]
+            # `Evolution` allows removed fields, but the catalog can record them only from level 6.
             if not problems and not rules.keeps_removed_fields:
                 problems = [
                     f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"
@@ -309,6 +315,7 @@ class Release:
         new = self.description.calls.get(command, {})
         where = f"a timer for {command}"
         problems = relabelings(where, old, new)
+        # The catalog files the withdrawn members of a write's arguments under a key like "ship()".
         problems += reuses(where, stored.withdrawn.get(f"{command}()", {}), new)
         if self.version != stored.version:
             # A record that has lost one field and gained another may have gone from euros to cents.
@@ -354,6 +361,7 @@ class Release:
 
         It stays the same when the class is renamed or moved, but not when it loses a converter.
         """
+        # The name must match the one in old logs, so it uses the former description at any level.
         return self._step_name(self.former.schema)
 
     def _step_name(self, schema: Schema) -> str:

@@ -67,6 +67,7 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
 def _changed_release(lineage: Lineage) -> Release | None:
     """The class that is about to take over, unless there is nothing to ask about it."""
     release = lineage.next or lineage.releases.get(lineage.active)
+    # A class with a `conflict` is refused anyway, with a message of its own.
     if release is None or lineage.conflict or _is_ready_made(release):
         return None
     # A rollback (`is_former`) only brings back the fields of an earlier class.
@@ -80,7 +81,10 @@ def _changed_release(lineage: Lineage) -> Release | None:
 
 
 def _is_ready_made(release: Release) -> bool:
-    """Whether pyraft-fast declares the fields, so that a program cannot annotate them."""
+    """Whether pyraft-fast declares the fields, so that a program cannot annotate them.
+
+    This is also True for a program's subclass of a ready-made machine, even if it adds fields.
+    """
     bases = [cls for cls in release.shape.kind.__mro__ if cls is not Machine]
     return any(cls.__module__.startswith("pyraft_fast.") for cls in bases)
 
@@ -111,6 +115,7 @@ def _added(lineage: Lineage, release: Release) -> Iterator[tuple[str, Type]]:
 
 
 def _is_migrated(lineage: Lineage, release: Release, field: str) -> bool:
+    """Whether a pending migration handles a field. A class keeps its converters after they ran."""
     return release.version != lineage.entry.version and field in release.migrated
 
 

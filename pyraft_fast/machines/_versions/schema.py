@@ -15,7 +15,9 @@ Types are not enough: if PAID = 1 and HELD = 2 swap their numbers, the type stay
 catalog also has *labels*, which say what each name in the program stands for in the data. Their
 texts are both stored and shown in messages, so they must not be reworded.
 
-With `is_former`, a function gives what pyraft-fast 0.8 records; see `description`.
+With `is_former`, a function gives what pyraft-fast 0.8 records. That release sees less of some
+types: to it, `Iterable[Order]` is just "custom". A catalog entry of that kind must be compared with
+a description of the same kind, or an unchanged class would seem changed.
 
 We describe a type by walking its *codec*, a tree that mirrors the annotation. `steps_of` gives a
 codec's children, each with its part of the `path`, and with a second spelling for the paths of
@@ -91,7 +93,8 @@ def stored_type(form: ValueType, is_former: bool = False) -> Type:
 
     An `int` is stored as it is (`is_simple`), but as msgpack if a NewType, alias or type variable
     stands for it. The second kind gets another name, so that the strict `losses` reports a change
-    between them. `Evolution` allows that change, except for `bytes`.
+    between them. `Evolution` allows that change, except for `bytes`: msgpack is bytes too, so old
+    values could not be told from new ones.
     """
     found = describe(form.codec, is_former)
     is_wrapped = is_bare(found) and not form.is_simple
@@ -293,7 +296,10 @@ def replacements(where: str, old: Labels, new: Labels) -> list[str]:
 
 
 def renamings(old: Labels, new: Labels) -> list[str]:
-    """The stored data that would get another name, as in "CANCELED to CANCELLED"."""
+    """The stored data that would get another name, as in "CANCELED to CANCELLED".
+
+    These are not losses. The check of a release only lists them among its changes.
+    """
     return [
         f"{name} to {other}"
         for path, names in old.items()
@@ -304,7 +310,11 @@ def renamings(old: Labels, new: Labels) -> list[str]:
 
 
 def withdrawn(old: list[Labels], new: Labels) -> Labels:
-    """Return the numbered enum members in `old` whose numbers `new` lacks. Data may hold them."""
+    """Return the numbered enum members in `old` whose numbers `new` lacks. Data may hold them.
+
+    If a release with REFUNDED = 4 is rolled back, orders may still hold a 4. The catalog remembers
+    that member, so that `reuses` can refuse a later HELD = 4, which would misread those orders.
+    """
     found: Labels = {}
     for path, names in (pair for labels in old for pair in labels.items()):
         for name, stored in names.items():
@@ -331,6 +341,7 @@ def _readings(codec: Codec) -> dict[str, str]:
     waiting timer's 24 would be read as seconds, without any error.
     """
     if isinstance(codec, RecordCodec):
+        # A record that is stored as an array is read by position, so its fields' order matters.
         return {
             FIELD + field.stored_name: f"number {at}" if codec.is_array else "named"
             for at, (field, _) in enumerate(codec.fields, 1)
@@ -395,4 +406,5 @@ def record_fields(where: str, described: Type) -> set[str]:
 def is_bare(field: Type) -> bool:
     """Whether a field's values are stored as they are, and not as msgpack."""
     values = field[TABLE]["[]"] if TABLE in field else field
+    # Only a lone alternative matches: `int | None` gives "int None", and is stored as msgpack.
     return " ".join(values) in ("str", "int", "float", "bool", "bytes")

@@ -2,17 +2,20 @@
 
 An entry is `[name, machine, serial, step, *arguments]`, and `step` is a method of `MigrationSteps`.
 It takes effect only if the catalog entry still has that serial, so a step that is proposed twice,
-or by two leaders, runs once.
+or by two leaders, runs once. The exception is DEFAULTS_STEP, which has no serial, leaves the
+catalog alone, and is safe to repeat (`_store_defaults`).
 
 Methods are looked up by the name in the log, so they cannot be renamed. The usual sequences are:
 
     a new class of the same version    note, fill ..., filled
     a small migration                  switched
     large converters                   load ..., switched, move ...
-    a large `migrate`                  note (freeze), load ..., replace
+    a large `migrate`                  note (freeze), load ..., replace; in between, extend ...
 
-Afterwards, `discard` empties the spare stores. No step runs a converter or `migrate`, so a node can
-apply them all without the machine's class.
+Each store has a *spare* store, named with the suffix SPARE. It holds new values until they are in
+place, or old data until `discard` has freed them. Between migrations, the leader discards the spare
+stores that `entry.spare` lists. No step runs a converter or `migrate`, so a node can apply them all
+without the machine's class.
 
 `Registry` makes a `MigrationSteps` for each log entry, and calls `apply`. A step's `data` is an
 encoded `CatalogEntry`. `databases.change(name, MIGRATE, function)` calls the function with that
@@ -46,7 +49,8 @@ def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[
     """Return the log entry for a machine's next step.
 
     `name` is MIGRATE, or COMPUTED_STEP if the write pipeline must first run `migrate`. In old logs,
-    it also identifies the class that each node needs.
+    it may be a longer text instead, `Release.step_name`, which has the class's version and a
+    checksum. Every node ran the migration then, and so needed that very class.
     """
     return [name, lineage.name, lineage.entry.serial, step, *arguments]
 
@@ -117,7 +121,8 @@ class MigrationSteps:
             self._transaction.feed.replaced()
 
         # A `meaning` is a command's encoded version, and an empty one removes the command. Even
-        # without changes, `agree` makes the node look at its machines' commands again.
+        # without changes, `agree` makes the node look at its machines' commands again. That runs
+        # `Registry.examine`, which checks the new class and starts its indexes.
         commands = {**store.agreement.commands}
         for name, meaning in changes.items():
             commands.pop(name, None)
@@ -168,9 +173,12 @@ class MigrationSteps:
         """Record that a field has all its defaults, and that the paths in `dropped` are deleted.
 
         `fill` does not report to the feed. So with `has_generated`, the feed's readers start over.
-        That flag says that the stored defaults may differ from those that a reader has filled in:
-        they were generated, or are *first defaults*. If one release adds `vat = 19` to a record and
-        the next changes it to 7, items that still lack the field get the first default, 19.
+        Despite its name, the flag covers both kinds of default that a reader cannot work out:
+
+        - A generated default differs each time.
+        - A *first default* is the one that a record's field had when it was added. If one release
+          adds `vat = 19` and the next changes it to 7, items that still lack the field get 19. The
+          catalog keeps the 19 in `first_defaults` until this step, after which no item needs it.
         """
         if has_generated and self._transaction.feed is not None:
             self._transaction.feed.replaced()
@@ -191,8 +199,9 @@ class MigrationSteps:
     ) -> CatalogEntry:
         """Put the new version in charge. With `is_all`, move its values into place right away.
 
-        The last two arguments come from the leader's run of the migration. `values` has the
-        converted values that were not sent ahead, or is None if that run has failed.
+        The last two arguments are not among the step's words. `Registry.finish_switch` adds them
+        from the logged result of the leader's run of the migration. `values` has the converted
+        values that were not sent ahead, or is None if that run has failed.
         `store_changes` stores what `migrate` has changed.
 
         `renames` has the pairs of stores to swap, for tables that move to another field.
@@ -200,6 +209,7 @@ class MigrationSteps:
         if values is None:
             return self._entry
         entry = self._entry = decode(data)
+        # Indexes must stop before their tables' contents are swapped.
         if self._machine in self._lineages:
             self._lineages[self._machine].stop_views()
 
@@ -210,8 +220,9 @@ class MigrationSteps:
         # The order matters. These changes name the stores as they are after the swaps. They also
         # delete the spare value of each item that `migrate` has written, which would hide it.
         store_changes()
-        # In this step, `entry.spare` lists the dropped tables. The swap empties them at once, and
-        # `discard` frees their items later.
+        # The new entry no longer has the tables that `load` filled in `spare`, where `discard`
+        # would delete their new values. They are in `converting`, for `move`. Its `spare` lists the
+        # dropped tables: the swap empties them at once, and `discard` frees the items later.
         for store_name in entry.spare:
             swap(self._databases, store_name, store_name + SPARE)
 
@@ -224,6 +235,8 @@ class MigrationSteps:
     def move(self, table: str, count: int) -> CatalogEntry:
         """Move some converted values from the spare store into their table.
 
+        While a table is in `converting`, commands prefer an item's spare value, and a write deletes
+        that value. So a move changes nothing that commands or indexes see, and undoes no write.
         The entry records the progress as a number up to END, at which the table is done.
         """
         store_name = f"{self._machine}.{table}"
@@ -234,7 +247,9 @@ class MigrationSteps:
                 name, stored = spare.data.popitem()
                 if name in store.data:  # or else it was removed after it was converted
                     store.data.keep(name, stored)
-            # The share that is done. `max` prevents a division by 0 and a negative share.
+            # The share that is done. END is far larger than any table's length, so even one
+            # remaining item keeps the result below END. `max` prevents a division by 0 and a
+            # negative share.
             return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
 
         cursors = {
@@ -245,7 +260,7 @@ class MigrationSteps:
             spare.flush()
         return self._entry.but(converting={name: at for name, at in cursors.items() if at < END})
 
-    # Replacing the state by one that the leader has computed
+    # Spare stores and frozen machines. `load` and `discard` also serve conversions in place.
 
     def load(self, store_name: str, items: list[Any]) -> CatalogEntry:
         """Add items to a spare store, which holds the next contents of the store `store_name`.
@@ -263,9 +278,17 @@ class MigrationSteps:
         return self._entry.but(spare=sorted({*self._entry.spare, store_name}))
 
     def extend(self, store_names: list[str], gap_ms: int) -> CatalogEntry:
-        """Extend the leases in these tables, and in their next contents; see `frozen_leases`."""
+        """Add `gap_ms` to the future deadlines in these `Leases` tables and their spare stores.
+
+        A *lease* is an item that expires unless its owner renews it, such as a lock. A frozen
+        machine refuses renewals, so the leader sends this step about once a second to keep the
+        leases alive (`frozen_leases`). The spare stores have the deadlines that will apply after
+        `replace`.
+        """
         for store_name in store_names:
-            # A table of the new class may not yet be listed among those that an outage extends.
+            # Leases also get back the time for which the cluster was down, but only in registered
+            # tables. A table is normally registered when a command sets a deadline in it. A new
+            # table may get its first deadlines from `load`, which does not register it.
             ttl_pause.register(self._databases, store_name)
             for store in map(self._databases.enter, (store_name, store_name + SPARE)):
                 ttl_pause.extend_store(store, gap_ms, self._transaction.store.now_ms)
@@ -274,7 +297,8 @@ class MigrationSteps:
     def replace(self, data: bytes, commands: dict[str, Any]) -> CatalogEntry:
         """Switch after a large `migrate`: exchange each loaded spare store with its store.
 
-        The spare stores then have the old data, so they stay listed for `discard`.
+        The spare stores then have the old data, so they stay listed for `discard`. `commands` has
+        changes to the agreed versions of commands, and is empty except in old logs.
         """
         if not self._entry.is_frozen:  # another leader has called the migration off
             return self._entry
@@ -287,7 +311,7 @@ class MigrationSteps:
         """Delete some items of a spare store. Freeing them all at once would stall the node."""
 
         def delete(store: Store) -> bool:
-            # That is usually 8,000 items. The leader repeats the step until all are gone.
+            # The leader repeats the step until all items are gone.
             for _ in range(min(len(store.data), 4 * thresholds.migrated_items_max)):
                 store.clear_ttl(store.data.popitem()[0])
             if not store.data:
