@@ -137,8 +137,7 @@ class Door(Machine):
 def test_the_state_command_masks_the_error_of_a_timer_with_a_secret() -> None:
     with Cluster(Door, nodes=1) as cluster:
         cluster[Door].knock()
-        with pytest.raises(CommandError):
-            cluster.advance(1.5)
+        cluster.pass_time(1.5)
         ((_, timer),) = json.loads(cluster.command("raft.state", "door"))["fields"]["timers"][
             "items"
         ]
