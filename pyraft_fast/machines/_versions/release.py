@@ -296,11 +296,12 @@ class Release:
         """The enum members that callers of the stored class send by another number."""
         problems = []
         for name in sorted(stored.calls.keys() & self.description.calls.keys()):
-            # Keep the labels that are all digits, like PAID's "2". This leaves out others, such as
-            # the positions of parameters, which `timer_losses` checks. It skips negative numbers
-            # too.
+            # Keep the labels that are integers, like PAID's "2". This leaves out others, such as
+            # the positions of parameters, which `timer_losses` checks.
             old = {
-                path: {member: value for member, value in names.items() if value.isdigit()}
+                path: {
+                    member: value for member, value in names.items() if value.lstrip("-").isdigit()
+                }
                 for path, names in stored.calls[name].items()
             }
             # If the command does not serve the stored version, its old callers are refused, and
