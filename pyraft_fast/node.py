@@ -24,10 +24,10 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.methods import (  # noqa: F401  # Calls and OrderedSender were released
-    BlockingCalls,
     Calls,
     MachineCalls,
     OrderedSender,
+    Waiting,
 )
 from pyraft_fast._calling.operation import TIMEOUT_SECONDS
 from pyraft_fast._calling.program import ProgramSender, RetryingCalls
@@ -232,7 +232,7 @@ class RaftNode(NodeContextManager):
         return self.reading(None)[machine]
 
     @property
-    def sync(self) -> BlockingCalls:
+    def sync(self) -> Waiting:
         """Blocking calls to machines: `node.sync[Orders].add("a", "pen", 3)`."""
         return self.reading(None).sync
 

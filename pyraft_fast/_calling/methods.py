@@ -4,7 +4,7 @@ Each command has an ordinary signature, so frameworks can inspect it. For exampl
 `app.put("/orders/{id}")(node[Orders].add)` makes it a FastAPI route.
 
     node[Orders]         `MachineCalls` gives a `Calls` proxy, whose methods return awaitables
-    node.sync[Orders]    `BlockingCalls` gives a proxy whose methods block
+    node.sync[Orders]    `Waiting` gives a proxy whose methods block
     node.ordered()       `OrderedSender` gives a `Calls` proxy that sends one call at a time
 
 A proxy only encodes the arguments. Its node or client supplies `ask`, the function that sends them.
@@ -136,7 +136,7 @@ def _make_method(
     return call
 
 
-class BlockingCalls:
+class Waiting:
     """Blocking calls for threads: `node.sync[Orders].add(...)` returns the result itself."""
 
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
@@ -161,7 +161,7 @@ class MachineCalls:
         self._find = find  # raises if there is no such machine
         self._ask = ask
         self._by_class: dict[type[Machine], Any] = {}
-        self.sync = BlockingCalls(find, partial(ask, blocks=True))
+        self.sync = Waiting(find, partial(ask, blocks=True))
 
     def __getitem__(self, kind: type[M]) -> type[M]:
         self._find(kind)

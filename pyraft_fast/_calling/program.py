@@ -33,7 +33,7 @@ from pyraft_fast._calling import blocked_threads
 from pyraft_fast._calling.answers import decode_answer
 from pyraft_fast._calling.commands import CommandCall
 from pyraft_fast._calling.failures import OURS, failure_of
-from pyraft_fast._calling.methods import Ask, BlockingCalls, MachineCalls, OrderedSender
+from pyraft_fast._calling.methods import Ask, MachineCalls, OrderedSender, Waiting
 from pyraft_fast._calling.node_connections import NodeConnections
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
@@ -128,7 +128,7 @@ def _call_command(send: Ask, values: tuple[object, ...]) -> Answer[Any]:
     return Answer(send(command.words), command)  # type: ignore[arg-type]  # it needs only `take`
 
 
-class BlockingRetryingCalls(BlockingCalls):
+class BlockingRetryingCalls(Waiting):
     """Retried calls for threads, which return the result itself."""
 
     def __init__(self, find: Callable[[type[Any]], object], ask: Ask, send: Ask) -> None:

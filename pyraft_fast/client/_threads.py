@@ -26,7 +26,7 @@ from collections.abc import Iterable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from pyraft_fast._calling.methods import BlockingCalls
+from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._calling.operation import READ, CommandKind
 from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._config.address import Address
@@ -120,7 +120,7 @@ class Client(BaseClient):
 
         # A node's proxy gets a function that raises for an unknown machine. A client cannot know
         # which machines exist, so it passes one that accepts every class.
-        return BlockingCalls(lambda kind: None, call_sender(machine, send))[machine]
+        return Waiting(lambda kind: None, call_sender(machine, send))[machine]
 
     def snapshot(self, machine: type[M], *others: type[Machine]) -> AbstractContextManager[M]:
         """A read-only copy of a machine in this process: `with client.snapshot(Desk) as desk`.

@@ -155,7 +155,7 @@ class Cluster:
         """The commands of a machine, which answer at once: `cluster[Orders].add("a", "pen", 3)`."""
         __tracebackhide__ = True
         self._program.add(kind)
-        return BlockingCalls(kind, self._call)  # type: ignore[return-value]
+        return Waiting(kind, self._call)  # type: ignore[return-value]
 
     @property
     def later(self) -> Later:
@@ -543,7 +543,7 @@ def answer_of(answer: Any) -> Any:
         raise error.with_traceback(program_frames(error.__traceback__)) from error.__cause__
 
 
-class BlockingCalls(Proxy):
+class Waiting(Proxy):
     """A machine's commands as calls that return their result directly."""
 
     _calls: Calls

@@ -13,7 +13,7 @@ import pytest
 from pydantic import SecretBytes
 
 from pyraft_fast import Machine, RaftNode, write
-from pyraft_fast._calling.methods import BlockingCalls
+from pyraft_fast._calling.methods import Waiting
 from pyraft_fast._native._resp import Parser, ReplyParser, encode, encode_command
 from pyraft_fast.client._typed import call_sender, written
 from pyraft_fast.errors import CommandError
@@ -81,7 +81,7 @@ def files(tmp_path: Any) -> Iterator[Any]:
         answer.set(replies.take()[0])
         return answer
 
-    yield BlockingCalls(lambda kind: None, call_sender(Files, send))[Files]
+    yield Waiting(lambda kind: None, call_sender(Files, send))[Files]
 
 
 def test_values_come_back_as_they_were(files: Any) -> None:
