@@ -160,6 +160,9 @@ class GrowingDict(dict[Any, Any]):
     generation: Final[int]
 
 @final
+class NextTable: ...
+
+@final
 class Deadlines(DeadlineTable):
     def __new__(cls, tracker: KeyTracker, /) -> Deadlines: ...
     def __contains__(self, key: object, /) -> bool: ...
