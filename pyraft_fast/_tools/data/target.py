@@ -213,8 +213,9 @@ class ImportTarget:
             # One bad library fails the whole command, so try each by itself.
             with contextlib.suppress(CommandError):
                 codes = restore_libraries(payload, accepts_newer=True)
-                for code in codes if len(codes) > 1 else ():
-                    self.put_functions(dump_libraries([code]))
+                if len(codes) > 1:
+                    for code in codes:
+                        self.put_functions(dump_libraries([code]))
 
     def remove_library(self, name: str) -> None:
         """Delete a function library, if the cluster has it."""
