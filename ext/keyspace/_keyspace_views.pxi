@@ -15,7 +15,6 @@
 # and the command's words beforehand, so no method of a view has to fall back on unpacking.
 
 from cpython.list cimport PyList_Append, PyList_New, PyList_SET_ITEM
-from cpython.type cimport PyType_GenericAlloc
 from libc.string cimport memcmp
 
 cdef extern from "platform.h":
@@ -29,6 +28,7 @@ cdef extern from "word_text.h":
     object word_text(const char* data, Py_ssize_t size)
 
 cdef extern from "Python.h":
+    object PyType_GenericAlloc(PyTypeObject* kind, Py_ssize_t items)
     Py_ssize_t PySlice_AdjustIndices(Py_ssize_t, Py_ssize_t*, Py_ssize_t*, Py_ssize_t)
 
 cdef enum:
@@ -284,7 +284,7 @@ cdef class PackedHash(PackedView):
     def flat(self, type kind not None=list, /):
         """Each field, followed by its value, in a list of this type. No constructor is called."""
         cdef Cursor at = self.first
-        found = PyType_GenericAlloc(kind, 0)
+        found = PyType_GenericAlloc(<PyTypeObject*> kind, 0)
         while at < self.end:
             PyList_Append(found, decoded(at))
             PyList_Append(found, value_at(after_text(at)))
