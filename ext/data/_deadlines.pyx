@@ -18,7 +18,7 @@ The fields of hashes use the same table (`_deadlines_fields.pxi`).
 """
 
 cimport cython
-from cpython.dict cimport PyDict_Check, PyDict_Next, PyDict_SetItem
+from cpython.dict cimport PyDict_Next, PyDict_SetItem
 from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.object cimport Py_EQ, PyObject
@@ -46,6 +46,7 @@ cdef enum:
 
 cdef uint32_t NO_ENTRY = UINT32_MAX
 
+include "dict_check.pxi"
 include "_deadlines_buckets.pxi"
 include "_deadlines_heaps.pxi"
 

@@ -174,12 +174,6 @@ cdef inline bint is_valid(CachedCount* cached) noexcept:
     return cached.from_ms < cached.until_ms
 
 
-cdef inline int need_dict(object fields) except -1:
-    if not PyDict_Check(fields):
-        raise TypeError("the fields must be a dict")
-    return 0
-
-
 cdef inline int64_t left_ms(Entry* entry, int64_t now_ms, int64_t wall_ms) noexcept:
     return time_of(entry) - (wall_ms if entry.deadline < 0 else now_ms)
 

@@ -18,7 +18,7 @@ from itertools import islice
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
-from cpython.dict cimport PyDict_Check, PyDict_Contains, PyDict_Next, PyDict_Size
+from cpython.dict cimport PyDict_Contains, PyDict_Next, PyDict_Size
 from cpython.mem cimport PyMem_Free, PyMem_Malloc, PyMem_Realloc
 from cpython.object cimport PyObject, PyTypeObject
 from cpython.unicode cimport PyUnicode_AsEncodedString
@@ -101,11 +101,7 @@ cdef int hash_of(object key, uint32_t* found) except -1:
     return 0
 
 
-cdef int need_dict(object data) except -1:
-    """Check for a dict. A parameter typed as `dict` would reject subclasses."""
-    if not PyDict_Check(data):
-        raise TypeError(f"a dict is needed, not {type(data).__name__}")
-    return 0
+include "dict_check.pxi"
 
 
 cdef int put(Shelf* shelf, uint64_t item) except -1:
