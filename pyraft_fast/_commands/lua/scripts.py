@@ -8,6 +8,7 @@ those they have. Loaded scripts are replicated, so EVALSHA works on any node. Be
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import lru_cache
 from typing import Final
 
 from pyraft_fast._base.limits import MIB, SCRIPTS_BYTES_MAX
@@ -51,6 +52,8 @@ COMMANDS: Final = Commands("scripting")
 
 ENGINE: Final = LuaEngine()
 OLD_ENGINES: Final = old_engines()
+CACHED_SHAS_MAX: Final = 256
+CACHED_SCRIPT_CHARS_MAX: Final = 4096
 HELP: Final = [
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "EXISTS <sha1> [<sha1> ...]",
@@ -62,6 +65,14 @@ HELP: Final = [
     "HELP",
     "    Print this help.",
 ]
+
+_RAFT_EXCEPTION: Final = RaftException  # mypyc looks an imported name up at each use
+_cached_sha_of: Final = lru_cache(CACHED_SHAS_MAX)(sha_of)
+
+
+def _sha_for_eval(script: str) -> str:
+    """Clients send the same text with every EVAL. The cache keeps it alive, so it must be short."""
+    return _cached_sha_of(script) if len(script) <= CACHED_SCRIPT_CHARS_MAX else sha_of(script)
 
 
 def arguments_of(words: Words) -> slice:
@@ -151,7 +162,7 @@ def run(
             store.scripts.record_runaway(function or sha, _index_of(store))
         if caller.is_runaway or caller.is_too_large:
             _report_stop(store, subject, caller)
-    if isinstance(reply, RaftException):
+    if isinstance(reply, _RAFT_EXCEPTION):
         raise reply  # so that INFO counts it
     return reply
 
@@ -215,7 +226,7 @@ def _load(store: Store, sha: str, script: str) -> None:
 )
 def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
-    sha = sha_of(script)
+    sha = _sha_for_eval(script)
     store = context.store
     if sha not in store.scripts:
         _load(store, sha, script)
@@ -231,7 +242,7 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
 )
 def do_eval_ro(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
-    return _run(context, sha_of(script), script, words, user, may_write=False)
+    return _run(context, _sha_for_eval(script), script, words, user, may_write=False)
 
 
 def _found(context: Context, words: Words) -> tuple[str, str]:

@@ -9,27 +9,15 @@ limit is counted in *steps*, so that every node stops it at the same point (`scr
 
 from __future__ import annotations
 
-import functools
 import hashlib
 from collections import OrderedDict
-from typing import Final
 
 from pyraft_fast._commands.words import raw
-
-SHORT_CHARS_MAX: Final = 4096  # the SHA-1 of scripts up to this length is cached
-SHORT_MAX: Final = 256  # entries in that cache
 
 
 def sha_of(script: str) -> str:
     """Return the SHA-1 that names a script."""
-    return _sha_of_short(script) if len(script) <= SHORT_CHARS_MAX else _digest(script)
-
-
-def _digest(script: str) -> str:
     return hashlib.sha1(raw(script), usedforsecurity=False).hexdigest()
-
-
-_sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
 
 
 class ScriptCache(OrderedDict[str, str]):
