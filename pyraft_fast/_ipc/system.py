@@ -10,7 +10,6 @@ from __future__ import annotations
 import mmap
 import os
 import time
-import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
@@ -35,7 +34,7 @@ def read_boot_id() -> str:
         with open(BOOT_ID, encoding="ascii") as file:
             return file.read().strip()
     except OSError:
-        return uuid.uuid4().hex
+        return os.urandom(16).hex()
 
 
 def has_spare_memory() -> bool:

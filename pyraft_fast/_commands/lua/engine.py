@@ -9,8 +9,9 @@ from __future__ import annotations
 import hashlib
 import logging
 import math
+import sys
 from functools import cache, partial
-from importlib import resources
+from pathlib import Path
 from typing import Any, Final
 
 from pyraft_fast._base.limits import (
@@ -51,7 +52,7 @@ def read_sources(package: str, *names: str) -> dict[str, bytes]:
     A write must not need a file: by the time of the first script, the process may be out of
     descriptors, or a deployment may have removed the installation.
     """
-    folder = resources.files(package)
+    folder = Path(sys.modules[package].__path__[0])  # importlib.resources is slow to import
     return {name: folder.joinpath(f"{name}.lua").read_bytes() for name in names}
 
 
