@@ -141,10 +141,9 @@ class Lock:
             asked = steady_seconds()
             pause = min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
-                # A refusal leaves `_held_until` to run out. If the block has ended meanwhile, we
-                # must not set it, since it may belong to the next block.
-                if self._locks.renew(self.name, self._owner, self.lease) and not ended.is_set():
-                    self._held_until = asked + self.lease
+                is_renewed = self._locks.renew(self.name, self._owner, self.lease)
+                if not ended.is_set():  # or else `_held_until` may belong to the next block
+                    self._record_renewal(is_renewed, asked)
                 pause = self.lease / 3
 
     def __exit__(self, kind: Any, error: Any, trace: Any) -> None:
@@ -195,8 +194,8 @@ class Lock:
             with suppress(RaftException):
                 # Unlike the thread, this task is cancelled when its block ends, so it needs no
                 # `ended`.
-                if await self._locks.renew(self.name, self._owner, self.lease):
-                    self._held_until = asked + self.lease
+                is_renewed = await self._locks.renew(self.name, self._owner, self.lease)
+                self._record_renewal(is_renewed, asked)
                 pause = self.lease / 3
 
     async def __aexit__(self, kind: Any, error: Any, trace: Any) -> None:
@@ -267,6 +266,10 @@ class Lock:
         self._is_acquired = is_quick or token == self.token
         self.token = token
         self._held_until = self._asked_at + self.lease
+
+    def _record_renewal(self, is_renewed: bool, asked_at: float) -> None:
+        # A refusal proves that the lock is gone, as after a release by an operator.
+        self._held_until = asked_at + self.lease if is_renewed else 0.0
 
     def _retry_delay(self, error: RaftException) -> float:
         """Return the delay before the next `take`, or raise `error` if the wait is over."""

@@ -17,7 +17,7 @@ from pyraft_fast.ready import Lock, LockLost, Locks, NotFree
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.staged import Staged
 from tests.unit.ready.started import started
-from tests.unit.server.fake import service
+from tests.unit.server.fake import eventually, service
 
 
 @pytest.fixture
@@ -119,6 +119,29 @@ def test_a_block_that_takes_longer_than_a_lease_goes_on_alone(tmp_path: Path) ->
             pass
         assert time.monotonic() - began >= 2.998  # the loop's timers count whole milliseconds
         assert lock.is_held
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_refused_renewal_ends_the_hold_at_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_async: bool
+) -> None:
+    # The holder's clock stands still, so its own count of the lease never runs out.
+    monkeypatch.setattr("pyraft_fast.ready.lock.steady_seconds", lambda: 1.0)
+
+    def take_away(lock: Lock) -> None:
+        node.sync[Locks].release("a", lock._owner)
+        eventually(lambda: not lock.is_held)
+
+    async def hold() -> None:
+        async with Lock(node, "a", lease=0.3) as lock:
+            await asyncio.to_thread(take_away, lock)
+
+    with started(tmp_path, Locks) as node, pytest.raises(LockLost):
+        if is_async:
+            asyncio.run(hold())
+        else:
+            with Lock(node, "a", lease=0.3) as lock:
+                take_away(lock)
 
 
 def test_a_lock_that_was_lost_says_so_at_the_end(tmp_path: Path) -> None:
