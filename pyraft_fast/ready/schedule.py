@@ -202,7 +202,7 @@ class Schedule(Machine):
         run = self.runs.get(name)
         # The answer is also False if the run was cancelled or replaced, or never existed. A worker
         # that calls `done` first, so that the work never happens twice, must start only after True.
-        if run is None or run.due != due:
+        if run is None or not self._is_due_at(run, due):
             return False
 
         # A run that was claimed before the upgrade has no recorded owner. Like an unclaimed one, it
@@ -233,7 +233,14 @@ class Schedule(Machine):
         return list(self.runs.values())
 
     def _has_claim(self, name: str, due: datetime, owner: str) -> bool:
-        return self.claim_owners.get(name) == owner and self.runs[name].due == due
+        return self.claim_owners.get(name) == owner and self._is_due_at(self.runs[name], due)
+
+    def _is_due_at(self, run: Run, due: datetime) -> bool:
+        if self._work.store.level < rules.KEPT_ZONES:
+            return run.due == due
+        # A worker may send `due` in another zone. To `==`, a time in the hour that summer time
+        # skips or repeats differs from all times in other zones.
+        return run.due.timestamp() == due.timestamp()
 
     def _remembers_withdrawn(self) -> bool:
         return self._work.store.level >= rules.WITHDRAWN_RUNS
@@ -307,19 +314,18 @@ class Schedule(Machine):
         In a zone such as Europe/Berlin, Python adds by the wall clock. That keeps a daily job at
         03:00 all year, so periods of whole days keep their zone. But an hourly job would have a gap
         of two hours in autumn.
-
-        Also, a time in the skipped or repeated hour never equals a time in another zone, not even
-        its own conversion to UTC. So `done` might not recognize the `due` that a worker sends.
         """
+        level = self._work.store.level
         is_named = not isinstance(run.due.tzinfo, timezone | None)
         is_naive = run.every is not None and run.due.tzinfo is None  # it counts as local time
-        if (is_named or is_naive) and self._work.store.level >= rules.ZONED_SCHEDULES:
-            exact = run.due.astimezone(timezone.utc)
-            # The comparison is unequal for a time in such an hour, and for any time without a zone.
-            # The zone is never restored. So once a daily job at 02:30 in Berlin meets that hour, it
-            # stays in UTC, and its local time shifts with the seasons.
-            if (run.every or 0) % DAY_SECONDS or exact != run.due:
-                run.due = exact
+        if not (is_named or is_naive) or level < rules.ZONED_SCHEDULES:
+            return
+
+        in_utc = run.due.astimezone(timezone.utc)
+        # At earlier levels, `_is_due_at` would not recognize a time in a skipped or repeated hour.
+        is_unrecognizable = level < rules.KEPT_ZONES and in_utc != run.due
+        if is_naive or (run.every or 0) % DAY_SECONDS or is_unrecognizable:
+            run.due = in_utc
 
     def _sleep(self, name: str, until: datetime) -> None:
         """Move a job to the first slot at or after `until` that `_wake` has yet to visit."""

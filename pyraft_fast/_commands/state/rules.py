@@ -180,6 +180,8 @@ WINDOWS_BY_END: Final = 10
 # Schedule remembers a cancelled run that a worker has claimed. A new run does not get the same name
 # and time, or that worker's `done` would finish it.
 WITHDRAWN_RUNS: Final = 10
+# A daily job of Schedule keeps its zone even in the hour that summer time skips or repeats.
+KEPT_ZONES: Final = 10
 # In a machine's union, a record keeps its class even if it equals one of another class. A hashable
 # class is not assumed to be immutable, and no key is stored in the order of hashes.
 EXACT_CLASSES: Final = 10

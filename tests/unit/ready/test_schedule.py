@@ -1,7 +1,7 @@
 """The times and the claims of a `Schedule`."""
 
 import random
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -19,6 +19,30 @@ def test_a_recurring_job_may_begin_at_a_time_without_a_zone() -> None:
         run = jobs.claim()
         assert jobs.done(run.name, run.due)
         assert [job.due for job in jobs.all()] == [first + timedelta(days=1)]
+
+
+@pytest.mark.parametrize("eve", [(3, 28), (10, 24)], ids=["skipped", "repeated"])
+def test_a_daily_job_keeps_its_local_time_after_the_hour_of_the_change(eve) -> None:
+    first = datetime(2026, *eve, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))
+    with Cluster(Schedule, nodes=1) as cluster:
+        jobs = cluster[Schedule]
+        jobs.every("backup", 86_400, first=first)
+        for day in range(4):
+            due = (first + timedelta(days=day)).astimezone(timezone.utc)
+            cluster.pass_time(due - cluster.now)
+            run = jobs.claim(wait=1)
+            assert run.due.timestamp() == due.timestamp()
+            assert not jobs.every("backup", 86_400, first=first, move=True)
+            assert jobs.renew("backup", run.due) and jobs.renew("backup", due)
+            as_text = cluster.command("schedule.all")[0]["due"]
+            assert cluster.command("schedule.done", "backup", as_text)
+
+
+def test_level_9_moves_a_job_in_the_skipped_hour_to_utc() -> None:
+    write = Bench(Schedule, level=9)
+    first = datetime(2026, 3, 29, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))
+    write(lambda jobs: jobs.every("backup", 86_400, first=first))
+    assert write(lambda jobs: jobs.runs["backup"].due.tzinfo) == timezone.utc
 
 
 def test_finishing_a_replaced_run_leaves_its_replacement() -> None:

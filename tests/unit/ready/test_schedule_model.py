@@ -19,15 +19,14 @@ ZONES = ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kolka
 
 @dataclass
 class Job:
-    """Whole days follow the wall clock, until a run falls into a skipped or repeated hour."""
+    """Whole days follow the wall clock."""
 
     due: datetime
     every: int | None
 
     def advance(self, now: datetime) -> None:
         assert self.every is not None
-        is_ambiguous = self.due.replace(fold=0).utcoffset() != self.due.replace(fold=1).utcoffset()
-        if self.every % DAY or is_ambiguous:
+        if self.every % DAY:
             self.due = self.due.astimezone(timezone.utc)
         missed = (now.timestamp() - self.due.timestamp()) // self.every
         self.due += timedelta(seconds=self.every * (missed + 1))
