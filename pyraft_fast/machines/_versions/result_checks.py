@@ -12,6 +12,8 @@ from __future__ import annotations
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.timers import commands_in
+from pyraft_fast.machines._state.containers import DefaultTable
+from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._versions.advice import with_remedy
 from pyraft_fast.machines._versions.plan import Plan
@@ -81,16 +83,23 @@ def check_dropped(plan: Plan) -> None:
         view = release.part_of(field)
         names = view.changes.keys() if field in release.tables else view.changes.keys() & {field}
         for name in names:
-            # `view.data` has the stored items. A value that is not among them is new even without
-            # an assignment, as when `migrate` appends to a list that had only its default.
-            is_new = _is_replaced(view, name) or name not in view.data
-            # We allow empty and zero values, so that `migrate` can reset a field that it has
-            # copied. In a table, `stock["a"] = 0` therefore passes too, and is deleted with the
-            # rest.
-            if is_new and view.changes[name] is not None and view.fetch(name):
+            if _has_new_data(view, name):
                 attribute = release.shape.attribute(field)
                 advice = f", and call self.{attribute}.clear() first" * (field in release.tables)
                 raise CommandError(
                     f"`migrate` stores values in {attribute}, which drops=[{field!r}] deletes "
                     f"afterwards. To keep them, take it out of `drops`{advice}"
                 )
+
+
+def _has_new_data(view: StoreView, name: str) -> bool:
+    """Whether a changed item holds something that `migrate` means to keep."""
+    if view.changes[name] is None:
+        return False
+    was_stored = name in view.data
+    # A new key is data, whatever its value. But a defaultdict adds keys that were only looked up.
+    if not was_stored and isinstance(view, StoredDict) and not isinstance(view, DefaultTable):
+        return True
+    # A value can be new without an assignment, as after an append to a list that had only its
+    # default. Empty and zero values pass, so that `migrate` can reset what it has copied.
+    return (not was_stored or _is_replaced(view, name)) and bool(view.fetch(name))

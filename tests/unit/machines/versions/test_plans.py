@@ -1,6 +1,7 @@
 """A migration misreads nothing, and nothing is deleted while a release can still be rolled back."""
 
 import logging
+from collections import defaultdict
 from dataclasses import dataclass, field
 from enum import Enum
 from uuid import UUID, uuid4
@@ -153,6 +154,17 @@ def test_drops_never_deletes_what_migrate_has_stored(any_size):
         release(old, fields, "m.t['may'] = 'a'", drops=["t"]).migrate()
     advised = release(old, fields, "m.t.clear(); m.t['may'] = 'a'; m.t.copy()")
     assert advised.migrate()(lambda m: m.t.copy()) == {"may": "a"}
+
+
+def test_a_new_key_in_a_dropped_dict_is_refused_even_with_a_zero(any_size):
+    with pytest.raises(CommandError, match="take it out of `drops`"):
+        release(holding(int, 9), {"t": dict[int, int]}, "m.t[3] = 0", drops=["t"]).migrate()
+
+
+@pytest.mark.parametrize(("kind", "source"), [(dict, "m.t[1] = 0"), (defaultdict, "m.t[3]")])
+def test_migrate_may_reset_or_look_up_an_item_of_a_dropped_dict(kind, source):
+    new = release(holding(int, 9), {"t": kind[int, int]}, source, drops=["t"])
+    assert new.migrate()(lambda m: len(m.t)) == 0
 
 
 def test_a_failed_migration_changes_no_stored_byte(any_size):
