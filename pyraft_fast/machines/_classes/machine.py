@@ -425,13 +425,13 @@ class Machine:
         """
         nothing = self.__waiting(seconds, otherwise, line)
 
-        # If a bare `except` swallowed the wait, half a write would be stored. So we note it in
-        # `waited`, which the leader raises again when the write's method returns. A call through
-        # `other` has a savepoint, and gets no note: the exception undoes that call, so the calling
-        # machine may catch it and go on. A called method that swallows its own wait is not noticed,
-        # and keeps its changes.
+        # If a bare `except` swallowed the wait, half a write would be stored. So we note it, and it
+        # is raised again when the method returns. In a call through `other`, the note concerns only
+        # that call. Its savepoint undoes it, so the calling machine may catch the wait and go on.
         if self._work.savepoint is None:
             self._work.waited = nothing
+        else:
+            self._work.savepoint.wait = nothing
         raise nothing
 
     def migrate(self, version: int) -> None:

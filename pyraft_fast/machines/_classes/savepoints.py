@@ -50,6 +50,7 @@ class Savepoint:
         # a generated default for it, because it also stores that. A read is always undone, so the
         # views check this flag, and refuse to give it such an item.
         self.is_read: bool = is_read or (self.outer is not None and self.outer.is_read)
+        self.wait: BaseException | None = None  # the exception, if the method has called `wait`
         # the saved items, by their view's id and their name
         self._noted: set[tuple[int, str]] = set()
         # the saved objects by id; holding them keeps the ids unique
@@ -238,6 +239,8 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
         # The arguments may be objects of the caller's state, which the call may change.
         savepoint.keep([*given.values()])
         answer = method.function(machine, *bound.args, **bound.kwargs)
+        if savepoint.wait is not None and method.is_write and transaction.enforces_waits():
+            raise savepoint.wait
 
         # A read must store nothing. Undo its changes, and copy its answer, so that the caller
         # cannot change the state through that either.

@@ -241,13 +241,10 @@ class CommandRun:
             self._check_bindings(self.fields)
 
         # The method may have caught the exception that was to make it wait or try again, so the
-        # transaction keeps that in `waited`. We raise a wait again only in a computed write, which
-        # would otherwise log half its changes. We raise a TryAgain again in any command, since even
+        # transaction keeps that in `waited`. We raise a TryAgain again in any command, since even
         # a read could have taken an unreadable item for a missing one.
         waited = self.transaction.waited
-        if waited is not None and (
-            self.transaction.captured is not None or type(waited) is TryAgain
-        ):
+        if waited is not None and (type(waited) is TryAgain or self.transaction.enforces_waits()):
             raise waited
         return value
 

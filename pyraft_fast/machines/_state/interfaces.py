@@ -35,6 +35,7 @@ class UndoLog(Protocol[View_contra]):
     """
 
     is_read: bool
+    wait: BaseException | None
 
     def note(self, view: View_contra, name: str) -> None: ...
     def note_order(self, items: dict[str, Any]) -> None: ...

@@ -73,6 +73,8 @@ class MachineRules:
         self.records_drops = level >= rules.RECORDED_DROPS
         # The deadlines in `Leases` fields are extended while a migration refuses their renewals.
         self.extends_frozen_leases = level >= rules.FROZEN_LEASES
+        # Even a write that every node runs is undone if it catches the exception of its `wait`.
+        self.undoes_swallowed_waits = level >= rules.SWALLOWED_WAITS
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

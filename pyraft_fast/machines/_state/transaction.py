@@ -334,6 +334,13 @@ class MachineTransaction:
             self.waited = error
         return error
 
+    def enforces_waits(self) -> bool:
+        """Whether a method that has caught the exception of its own `wait` must wait anyway.
+
+        A write must, or half of its changes would be stored.
+        """
+        return self.captured is not None or (self.is_write and self.rules.undoes_swallowed_waits)
+
     def stop_migrate(self, signal: BaseException) -> None:
         """Raise an exception like TooManyItems, and save it in case a bare `except` swallows it."""
         self.migrate_signal = signal

@@ -131,3 +131,42 @@ def test_items_that_a_failed_call_has_removed_return_to_their_positions() -> Non
     bench = Bench(Stock)
     bench(add_and_fail)
     assert bench(lambda stock: [*stock.articles]) == ["ann", "bob", "cy"]
+
+
+class Shelf(Machine):
+    left: int = 0
+
+    @write(waits=True)
+    def take(self) -> str:
+        self.left -= 1
+        with contextlib.suppress(BaseException):
+            self.wait(0, otherwise="empty")
+        return "taken"
+
+    @write(waits=True)
+    def order(self, goes_on: bool) -> str:
+        self.left += 10
+        try:
+            return self.other(Shelf).take()
+        except BaseException:
+            if goes_on:
+                return "ordered"
+            raise
+
+    @read
+    def count(self) -> int:
+        return self.left
+
+
+@pytest.mark.parametrize(("goes_on", "expected"), [(False, ("empty", 0)), (True, ("ordered", 10))])
+def test_a_called_write_that_swallows_its_wait_is_still_undone(goes_on, expected) -> None:
+    with Cluster(Shelf) as cluster:
+        assert (cluster[Shelf].order(goes_on), cluster[Shelf].count()) == expected
+
+
+@pytest.mark.parametrize(("level", "left"), [(9, 8), (10, 10)])
+def test_a_write_that_every_node_runs_can_swallow_a_wait_only_below_level_10(level, left) -> None:
+    run = Bench(Shelf, level=level)
+    run.command("shelf.take")
+    run.command("shelf.order", True)
+    assert run(lambda shelf: shelf.left) == left
