@@ -8,7 +8,7 @@ new items only when the command has returned.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from copy import deepcopy
 from typing import Any
 
@@ -41,6 +41,34 @@ class AssignedDict:
             self.ttls.pop(key, None)
         self.plain[key] = value
 
+    def __delitem__(self, key: Any) -> None:
+        del self.plain[key]
+        self._forget_expiries([key])
+
+    def pop(self, key: Any, *default: Any) -> Any:
+        """Like `dict.pop`."""
+        value = self.plain.pop(key, *default)
+        self._forget_expiries([key])
+        return value
+
+    def popitem(self, *args: Any, **kwargs: Any) -> tuple[Any, Any]:
+        """Like `dict.popitem`. The arguments are for an OrderedDict."""
+        key, value = self.plain.popitem(*args, **kwargs)
+        self._forget_expiries([key])
+        return key, value
+
+    def clear(self) -> None:
+        """Like `dict.clear`."""
+        self.plain.clear()
+        self._forget_expiries(list(self.ttls))
+
+    def _forget_expiries(self, removed_keys: Iterable[Any]) -> None:
+        """Keep new items with these keys from inheriting the expiries of the removed ones."""
+        transaction = self.table.transaction
+        if transaction.rules.forgets_removed_expiries or not transaction.is_replicated_write():
+            for key in removed_keys:
+                self.ttls.pop(key, None)
+
     def __copy__(self) -> dict[Any, Any]:
         return self.plain.copy()
 
@@ -70,8 +98,13 @@ def _forward(name: str) -> Callable[..., Any]:
 
     def method(self: AssignedDict, *args: Any) -> Any:
         found = getattr(self.plain, name, lambda *_: NotImplemented)(*map(_unwrapped, args))
-        # `|=` returns the dict itself. The attribute must keep the wrapper, with its `ttls`.
-        return self if found is self.plain else found
+        if found is not self.plain:
+            return found
+
+        # This was an operator like `|=`. Those of a Counter remove counts that are not positive.
+        if isinstance(found, Counter):
+            self._forget_expiries(self.ttls.keys() - found.keys())
+        return self  # the attribute must keep the wrapper, with its `ttls`
 
     return method
 
@@ -79,7 +112,6 @@ def _forward(name: str) -> Callable[..., Any]:
 # Python looks up operators in the class, without asking `__getattr__`.
 for _name in (
     "getitem",
-    "delitem",
     "contains",
     "iter",
     "reversed",

@@ -75,6 +75,8 @@ class MachineRules:
         self.extends_frozen_leases = level >= rules.FROZEN_LEASES
         # Even a write that every node runs is undone if it catches the exception of its `wait`.
         self.undoes_swallowed_waits = level >= rules.SWALLOWED_WAITS
+        # Even in such a write, a dict that was assigned to a field forgets a removed key's expiry.
+        self.forgets_removed_expiries = level >= rules.REMOVED_EXPIRIES
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import operator
 from collections import Counter
+from collections.abc import Callable
 from datetime import date
 from decimal import Decimal
 from typing import Any
@@ -101,4 +103,35 @@ def test_a_write_that_every_node_runs_keeps_the_meaning_of_its_level(level, is_k
     run = expiring("pro", level=level)
     run.store.tracker.is_applying = True
     run.directly(lambda m: m.t.update(a=m.t["a"] + "-yearly"))
+    assert expires(run) == is_kept
+
+
+def refill_and_add_again(m: Any, remove: Callable[[Any], object]) -> None:
+    m.t = {"a": 1}
+    m.t.expire("a", 5)
+    remove(m.t)
+    m.t.setdefault("a", 2)
+
+
+@pytest.mark.parametrize(
+    "remove",
+    [
+        lambda table: operator.delitem(table, "a"),
+        lambda table: table.pop("a"),
+        lambda table: table.popitem(),
+        lambda table: table.clear(),
+        lambda table: operator.isub(table, Counter(a=1)),
+    ],
+)
+def test_an_assigned_dict_forgets_the_expiry_of_a_removed_key(remove):
+    run = expiring(0, Counter[str])
+    run(lambda m: refill_and_add_again(m, remove))
+    assert not expires(run)
+
+
+@pytest.mark.parametrize(("level", "is_kept"), [(9, True), (10, False)])
+def test_a_write_that_every_node_runs_forgets_that_expiry_from_level_10_on(level, is_kept):
+    run = expiring(0, level=level)
+    run.store.tracker.is_applying = True
+    run.directly(lambda m: refill_and_add_again(m, lambda table: table.pop("a")))
     assert expires(run) == is_kept
