@@ -351,10 +351,15 @@ class Tagged(Choice):
         if not readings:
             raise ValidationError(f"Expected `{' | '.join(self._pairs)}`")
 
-        # Except from a Redis client, data stay as they are if some reading has their class. So a
-        # string stays one in `UUID | str`. A list or a dict does too, and its parts are not lifted.
-        if not purpose.is_text and type(data) in map(type, readings):
-            return data
+        # A Python sender has no tag if its release declares only one of the alternatives. Its
+        # string stays a string in `UUID | str`, so we prefer the readings of the data's own class.
+        alike = [reading for reading in readings if type(reading) is type(data)]
+        if alike and not purpose.is_text:
+            # A list of texts is no value of `list[UUID] | list[date]`, and must be converted.
+            # Stored data and old logs are exempt, since every release must read them alike.
+            is_final = purpose.is_stored or purpose.is_legacy or data in alike
+            return data if is_final else _least_lossy(alike, data)
+
         # Release 0.6 takes the first reading, even if that loses something.
         return readings[0] if purpose.is_legacy else _least_lossy(readings, data)
 
