@@ -1,11 +1,12 @@
 """The codecs of release 0.9, for the few types that it treats differently.
 
 A write that a handler calls runs on every node, and again in each replay. So below level 10 it has
-to repeat three mistakes:
+to repeat these mistakes:
 
 - A union chooses its alternative by `==`, even if records then lose their class.
 - A class that only pydantic can store counts as immutable if it has a hash.
 - In a key, a set of sets is written in the order of its hashes.
+- The check for NaN in a key takes an escaped quote for the end of a string.
 """
 
 from __future__ import annotations
@@ -38,10 +39,24 @@ class Level9Builder(TreeBuilder):
     tagged_codec = Level9Tagged
 
 
+class Level9ValueType(ValueType):
+    """Overlooks escaped quotes in keys."""
+
+    def without_strings(self, json: str) -> str:
+        return "".join(json.split('"')[::2])
+
+
 def level9_type(form: ValueType) -> ValueType:
     """A type as release 0.9 has it."""
-    if not form.traits.differs_at_level_9:
-        return form
+    return _rebuilt_once(form) if form.traits.differs_at_level_9 else form
+
+
+def with_old_nan_check(keys: ValueType) -> ValueType:
+    """The type of a table's keys, which needs that check even if its codecs have not changed."""
+    return keys if keys.is_simple or isinstance(keys, Level9ValueType) else _rebuilt_once(keys)
+
+
+def _rebuilt_once(form: ValueType) -> ValueType:
     if form.traits not in _TYPES:
         _TYPES[form.traits] = rebuilt(form, Level9Builder)
     return _TYPES[form.traits]
@@ -49,7 +64,7 @@ def level9_type(form: ValueType) -> ValueType:
 
 def rebuilt(form: ValueType, builder: type[TreeBuilder]) -> ValueType:
     """A type with an earlier release's codecs, which relies on hashes. Raises ConfigError."""
-    old = ValueType(*form.declaration, new_builder=builder)
+    old = Level9ValueType(*form.declaration, new_builder=builder)
     traits = old.traits
     traits.has_changing_hashables = traits.has_unsortable_sets = traits.differs_at_level_9 = False
     traits.dropped = form.traits.dropped

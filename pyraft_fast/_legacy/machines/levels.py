@@ -12,7 +12,7 @@ from pyraft_fast._commands.state.rules import EXACT_CLASSES, OWN_CODECS
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines import conversion, steps
 from pyraft_fast._legacy.machines.former_codecs import former_shape, former_type
-from pyraft_fast._legacy.machines.level9_codecs import level9_type
+from pyraft_fast._legacy.machines.level9_codecs import level9_type, with_old_nan_check
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
@@ -132,7 +132,11 @@ class EarlierLevels:
                     keys = table.names.traits
                     if not (keys.has_spellings or keys.has_changing_text):
                         self._replace(table, spellings=None)  # a set is found in only one order
-                    self._replace(table, names=old(table.names), value_codec=old(table.form))
+                    self._replace(
+                        table,
+                        names=with_old_nan_check(old(table.names)),
+                        value_codec=old(table.form),
+                    )
         for _, _, method, run in self._commands:
             self._replace(run, form=old(method.answer))
 

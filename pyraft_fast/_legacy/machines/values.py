@@ -12,6 +12,7 @@ import msgspec
 from msgspec import inspect as kinds
 
 from pyraft_fast._legacy.machines.former_codecs import former_type
+from pyraft_fast._legacy.machines.level9_codecs import Level9ValueType
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import MapCodec, Scalar
 from pyraft_fast.machines._values.fingerprinted import decoder_of
@@ -31,7 +32,7 @@ def _has_json_keys(codec: Any) -> bool:
     return not isinstance(key, Scalar) or key.allows(kinds.BoolType, kinds.NoneType)
 
 
-class Level4ValueType(ValueType):
+class Level4ValueType(Level9ValueType):
     """Checks a value by decoding it again, and then stores the defaults that it lacks."""
 
     def __init__(self, exact: ValueType) -> None:

@@ -30,6 +30,7 @@ cdef class ValueType:
     cpdef pack_reply(self, value)
     cpdef encode_reply(self, value)
     cpdef str name(self, key)
+    cdef _refuse_nan(self, name)
     cpdef key(self, str name)
     cpdef keep(self, value, before=*, bint has_limits=*)
     cpdef keep_legacy(self, value, before=*, bint has_limits=*)

@@ -31,6 +31,7 @@ once, so `drained` first replaces those in a value with lists.
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from enum import Enum
 from typing import Any, Final
@@ -88,6 +89,7 @@ INT_DIGITS: Final = 19  # any integer with fewer digits fits into 64 bits
 PREPARED: Final = b"\xc1prepared\xc1"
 # Begins a word that is text, where it would otherwise be read as JSON. No JSON begins like this.
 VERBATIM: Final = "[\0text\0"
+JSON_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*"')
 SIMPLE: Final = frozenset({str, int, float, bool, bytes})
 
 
@@ -410,7 +412,7 @@ class ValueType:
         if type(key) is int:
             return str(key)
         if type(key) is float and key - key != 0:  # infinity or NaN
-            return _refuse_nan(str(key))
+            return self._refuse_nan(str(key))
         if type(self.codec) is Members and isinstance(key, Enum):  # an enum that msgspec refuses
             return self._text(self.codec.lower(key, KEY))
 
@@ -438,7 +440,17 @@ class ValueType:
 
     def _text(self, data: Any) -> str:
         data = escape_null(data) if self.escapes_null else data
-        return data if type(data) is str else _refuse_nan(plain.to_json(data))
+        return data if type(data) is str else self._refuse_nan(plain.to_json(data))
+
+    def _refuse_nan(self, name: str) -> str:
+        # `to_json` writes NaN as 1e9999, but a string in the key may contain that text too.
+        if name == "nan" or ("1e9999" in name and "1e9999" in self.without_strings(name)):
+            raise TypeError("NaN cannot be a key, because it does not equal itself")
+        return name
+
+    def without_strings(self, json: str) -> str:
+        """Remove the strings from a key's JSON. `_legacy` overrides this."""
+        return JSON_STRING.sub("", json)
 
     def canonical(self, key: Any) -> str:
         """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50").
@@ -689,13 +701,6 @@ def _check_missing(where: str, traits: Traits) -> None:
 def noting() -> Purpose:
     """Return a new purpose for `fetch`, in which it notes missing and unknown fields."""
     return ENCODE.noting()
-
-
-def _refuse_nan(name: str) -> str:
-    # `to_json` writes NaN as 1e9999. Only the text outside of quotes counts.
-    if name == "nan" or "1e9999" in "".join(name.split('"')[::2]):
-        raise TypeError("NaN cannot be a key, because it does not equal itself")
-    return name
 
 
 def too_large(stored: bytes) -> TypeError:

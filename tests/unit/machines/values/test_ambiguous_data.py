@@ -1,10 +1,12 @@
 """Data that could be read in two ways are read rightly, refused or reported."""
 
+import math
 from datetime import date
 from uuid import UUID
 
 import pytest
 
+from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import form_of
 
 ID = UUID(int=1)
@@ -23,3 +25,24 @@ def test_a_value_from_before_its_type_was_widened_keeps_its_classes(narrow, adde
     old, new = form_of(narrow), form_of(added | narrow)
     assert new.read(old.word(value), True) == value
     assert new.take(old.reply(value, True)) == value
+
+
+def bench_of(table, level=10):
+    return Bench(machine({"t": table}), level=level).migrate()
+
+
+@pytest.mark.parametrize("text", ["a", '12" nail', "\\", '\\"'])
+def test_nan_is_refused_in_a_key_behind_any_string(text):
+    bench = bench_of(dict[tuple[str, float], int])
+    with pytest.raises(TypeError, match="NaN cannot be a key"):
+        bench(lambda m: m.t.update({(text, math.nan): 1}))
+
+    bench(lambda m: m.t.update({(text + "1e9999", 1.5): 1}))
+    assert bench(lambda m: [*m.t]) == [(text + "1e9999", 1.5)]
+
+
+@pytest.mark.parametrize("level", [4, 8, 9])
+def test_earlier_levels_store_nan_in_a_key_behind_a_quote(level):
+    bench = bench_of(dict[tuple[str, float], int], level)
+    bench(lambda m: m.t.update({('"', math.nan): 1}))
+    assert bench(lambda m: len(m.t)) == 1
