@@ -125,3 +125,8 @@ def warn_unchecked_records(place: Place, declared: str) -> None:
         "set would lose a newer release's fields. Keep records in a list or a dict",
         declared,
     )
+
+
+def warn_json_key(key: str) -> None:
+    """Report a string key in an argument or answer that looks like the JSON of another key."""
+    logger.warning("the key %.100r will be read as JSON when it arrives: use only str as keys", key)

@@ -33,7 +33,7 @@ cdef class TupleCodec(Codec):
 cdef class MapCodec(Codec):
     cdef readonly object key, item
     cdef Codec _key, _item
-    cdef bint _has_parts, _escapes_null
+    cdef bint _has_parts, _has_warned, _escapes_null
     cdef object _key_class
 
     @cython.locals(entries=dict)

@@ -17,6 +17,7 @@ from msgspec import ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast._native._msgpack import Reader, Writer
+from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.codecs.base import (
     LIST_LIKE,
     SEQUENCES,
@@ -232,6 +233,7 @@ class MapCodec(Codec):
         self.key, self.item, self._key, self._item = key.bare, item.bare, key, item
         self.is_mutable = True
         self._has_parts = not isinstance(self.key, Scalar)
+        self._has_warned = False
         self._escapes_null = needs_null_escape(self.key)
 
         # Plain `str` and `int` keys are their own data, so no two of them can become one. Only they
@@ -319,6 +321,8 @@ class MapCodec(Codec):
         if self._escapes_null and purpose.is_call:
             return escape_null(data)
         if type(data) is str:
+            if self._has_parts and data.startswith(("[", "{")):
+                self._warn_if_misread(key, purpose)
             return data
 
         try:
@@ -350,6 +354,14 @@ class MapCodec(Codec):
         if self._has_parts and len(items) < len(data) and purpose.is_stored:
             raise ValidationError(f"keys of a dict {MERGED}")
         return items
+
+    def _warn_if_misread(self, key: Any, purpose: Purpose) -> None:
+        """Warn once of a string key that `_lift_key` will take for JSON, as in `str | Point`."""
+        # The state refuses such a key, and a Redis client gets it as it is.
+        is_sent_to_python = purpose.is_call or purpose.is_returned
+        if is_sent_to_python and not self._has_warned and self.key.fits(key):
+            self._has_warned = True
+            notices.warn_json_key(key)
 
     def _lift_key(self, key: Any, purpose: Purpose) -> Any:
         if type(key) is str and self._has_parts and key.startswith(("[", "{")):

@@ -7,7 +7,7 @@ from uuid import UUID
 import pytest
 
 from tests.unit.machines.bench import Bench, machine
-from tests.unit.machines.values.ways import form_of
+from tests.unit.machines.values.ways import answered, form_of, sent
 
 ID = UUID(int=1)
 
@@ -46,3 +46,18 @@ def test_earlier_levels_store_nan_in_a_key_behind_a_quote(level):
     bench = bench_of(dict[tuple[str, float], int], level)
     bench(lambda m: m.t.update({('"', math.nan): 1}))
     assert bench(lambda m: len(m.t)) == 1
+
+
+def in_table(table, items):
+    bench_of(table)(lambda m: m.t.update(items))
+
+
+@pytest.mark.parametrize("way", [sent, answered, in_table])
+def test_a_string_key_that_becomes_a_tuple_is_reported(way, caplog):
+    mixed = dict[str | tuple[int, int], int]
+    way(mixed, {"a": 1, (1, 2): 2})
+    assert not caplog.messages
+
+    way(mixed, {"[1,2]": 1})
+    (message,) = caplog.messages
+    assert message.startswith("the key '[1,2]' ")
