@@ -15,7 +15,7 @@ from typing import Any, get_args, get_origin
 import msgspec
 
 from pyraft_fast._legacy.machines.hooks import CopyingModel, rebuild_derived
-from pyraft_fast._legacy.machines.level9_codecs import level9_type, rebuilt
+from pyraft_fast._legacy.machines.level9_codecs import Level9Builder, level9_type, rebuilt
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values import models, records
@@ -27,7 +27,6 @@ from pyraft_fast.machines._values.leaves import real_class
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.purpose import TRIAL, Purpose
 from pyraft_fast.machines._values.rare_codecs import Deque, Tagged
-from pyraft_fast.machines._values.tree import TreeBuilder
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -44,7 +43,7 @@ class FormerTagged(Tagged):
         return type(back) is not type(value), back != value
 
 
-class FormerBuilder(TreeBuilder):
+class FormerBuilder(Level9Builder):
     """See the base class for what its methods mean."""
 
     model_codec = CopyingModel

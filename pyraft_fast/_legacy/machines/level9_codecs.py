@@ -7,6 +7,7 @@ to repeat these mistakes:
 - A class that only pydantic can store counts as immutable if it has a hash.
 - In a key, a set of sets is written in the order of its hashes.
 - The check for NaN in a key takes an escaped quote for the end of a string.
+- A record whose fields have no codecs is stored without them.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
+from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.differences import Comparison
 from pyraft_fast.machines._values.rare_codecs import Tagged
 from pyraft_fast.machines._values.traits import Traits
@@ -37,6 +39,9 @@ class Level9Builder(TreeBuilder):
     """Builds a graph with such unions."""
 
     tagged_codec = Level9Tagged
+
+    def abandon(self, codec: RecordCodec, error: TypeError) -> None:
+        """Let the codec store empty records."""
 
 
 class Level9ValueType(ValueType):

@@ -155,6 +155,7 @@ class Traits:
         self.differs_at_level_9 = (
             self.has_changing_hashables
             or self.has_unsortable_sets
+            or any(record.unstorable_reason for record in self.records)
             or any(isinstance(part, Tagged) and part.confusable_classes for part in self.parts)
         )
 

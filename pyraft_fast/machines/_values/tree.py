@@ -453,7 +453,22 @@ class TreeBuilder:
         """Build a record's codec. It is registered first, because its fields may refer to it."""
         codec = self._without_fields(cls)
         self._records[hint, self._has_checks] = codec
+        try:
+            self._add_fields(codec, hint, cls)
+        except TypeError as error:
+            self.abandon(codec, error)
+            raise
+        return codec
 
+    def abandon(self, codec: RecordCodec, error: TypeError) -> None:
+        """Keep a codec whose fields could not be built from storing empty records.
+
+        If pydantic takes over this use of the class, later uses still find that codec. It has to
+        stay in the graph, because existing schemas describe it.
+        """
+        codec.unstorable_reason = f"this {codec.cls.__name__} would lose its fields, since {error}"
+
+    def _add_fields(self, codec: RecordCodec, hint: Any, cls: Any) -> None:
         hints = records.hints_of(hint)
         infos = models.fields_of(cls)
         fields = []
@@ -469,7 +484,6 @@ class TreeBuilder:
             raise ValueError(f"two fields of {cls.__name__} are stored under the same name")
         codec.set_fields(fields)
         codec.is_recursive = any(codec in child.walk(set()) for child in codec.children())
-        return codec
 
     def _without_fields(self, cls: Any) -> RecordCodec:
         """Create a record's codec, with the settings that follow from its class alone."""

@@ -20,7 +20,7 @@ cdef class RecordCodec(Codec):
     cdef readonly object cls, fields
     cdef public dict tag
     cdef public bint is_array, is_recursive, has_custom_output, has_extras, may_omit
-    cdef public object post_init
+    cdef public object post_init, unstorable_reason
     cdef object _rebuild, _class
     cdef bint _is_model, _is_renamed, _takes_init_vars
     cdef bint _has_fields_in_dict, _forbids_unknown

@@ -99,6 +99,7 @@ class RecordCodec(Codec):
         # are set: it allows extras, or has `use_enum_values`, private attributes or a hook.
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.has_custom_output = self.has_extras = False
+        self.unstorable_reason: str | None = None  # set if a field could not get a codec
         self.may_omit = False  # whether a subclass needs `omit` to be called
 
         self._takes_init_vars = records.takes_init_vars(cls)
@@ -367,6 +368,8 @@ class RecordCodec(Codec):
     def _check_whole(self, value: Any, purpose: Purpose) -> None:
         """Refuse a record that would come back changed."""
         if purpose.is_strict:
+            if self.unstorable_reason is not None:
+                raise ValidationError(self.unstorable_reason)
             for check in self.checks:
                 check(value)
         if self._is_model and getattr(value, EXTRA) and not purpose.is_legacy:

@@ -1,11 +1,15 @@
 """Data that could be read in two ways are read rightly, refused or reported."""
 
 import math
+from dataclasses import dataclass
 from datetime import date
+from typing import Annotated
 from uuid import UUID
 
 import pytest
+from pydantic import PlainSerializer, PlainValidator
 
+from pyraft_fast.errors import CommandError
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, sent
 
@@ -61,3 +65,40 @@ def test_a_string_key_that_becomes_a_tuple_is_reported(way, caplog):
     way(mixed, {"[1,2]": 1})
     (message,) = caplog.messages
     assert message.startswith("the key '[1,2]' ")
+
+
+class Device:
+    """Neither we nor pydantic can store this."""
+
+
+@dataclass
+class Port:
+    number: int
+    device: Device | None = None
+
+
+NumberedPort = Annotated[
+    Port, PlainValidator(lambda number: Port(number)), PlainSerializer(lambda port: port.number)
+]
+
+
+@dataclass
+class Cable:
+    start: NumberedPort
+    end: NumberedPort | None = None
+
+
+def test_a_record_that_would_be_stored_without_its_fields_is_refused():
+    bench = bench_of(dict[str, Cable])
+    bench(lambda m: m.t.update(a=Cable(Port(1))))
+    with pytest.raises(CommandError, match="Port would lose its fields, since a Device cannot"):
+        bench(lambda m: m.t.update(a=Cable(Port(1), Port(2))))
+    assert bench(lambda m: m.t["a"]) == Cable(Port(1))
+
+
+@pytest.mark.parametrize("level", [8, 9])
+def test_earlier_levels_store_such_a_record_and_it_still_loads(level):
+    old = bench_of(dict[str, Cable], level)
+    old(lambda m: m.t.update(a=Cable(Port(1), Port(2))))
+    new = Bench(machine({"t": dict[str, Cable]}), before=old)
+    assert new(lambda m: vars(m.t["a"].end)) == {}
