@@ -63,7 +63,7 @@ cdef class Loop:
     cdef tuple classes, leaves
     cdef dict held, changes
     cdef set assigned
-    cdef list looks
+    cdef list read_set
     cdef Listing recent[RECENT]
     cdef Py_ssize_t count
 
@@ -77,8 +77,9 @@ cdef class Loop:
             self.recent[at].marks_ends = marks_ends
             self.recent[at].classes, self.recent[at].models = <PyObject *>self.classes, len(models)
             self.recent[at].leaves = <PyObject *>self.leaves
-        self.fetch, self.resizes, self.looks = table.fetch, table.resizes, table.transaction.looks
-        self.held, self.changes, self.assigned = table.held, table.changes, table.set_names
+        self.fetch, self.resizes = table.fetch, table.resizes
+        self.read_set = table.transaction.read_set
+        self.held, self.changes, self.assigned = table.held, table.changes, table.assigned_names
 
     def __dealloc__(self):
         for at in range(RECENT):
@@ -104,8 +105,8 @@ cdef class Loop:
         self.give_back(listing)
         known = len(self.held)
         value = self.fetch(name)
-        if self.looks:  # the command depends on all items anyway
-            self.looks.pop()
+        if self.read_set:  # the command depends on all items anyway
+            self.read_set.pop()
         if self.classes is not None and len(self.held) > known and name not in self.changes:
             value = None  # its count must be as it will be when the loop has moved on
             value = self.watch(name, listing)

@@ -28,9 +28,10 @@ from pyraft_fast._runtime.asyncio_internals import mark_coroutine_function
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine, check_class
-from pyraft_fast.machines._classes.shape import Method, shape_of
+from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.answer import Answer, AnswerInRollout
-from pyraft_fast.machines._versions.release import classes_of
+from pyraft_fast.machines._versions.class_chain import classes_of
 from pyraft_fast.protocol._tracing import TRACE_MODULE, current_trace
 
 M = TypeVar("M", bound=Machine)

@@ -50,7 +50,7 @@ from pyraft_fast.errors import (
     TooLate,
     Uncertain,
 )
-from pyraft_fast.machines._classes.shape import Method
+from pyraft_fast.machines._classes.method import Method
 
 TIMEOUT_SECONDS: Final = 30.0  # per command, including retries
 # A client leaves a node that is silent for this long. A healthy one replies within half of it.

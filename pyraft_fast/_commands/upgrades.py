@@ -198,7 +198,7 @@ class MachineVersions:
     def drive(self, leads: bool) -> None:
         """Start due migrations, or stop driving them. Never call it while an entry is applied."""
 
-    def step(self, name: str, is_lenient: bool) -> Callable[..., object] | None:
+    def step_handler(self, command: str, accepts_changes: bool) -> Callable[..., object] | None:
         """The handler of a MIGRATE entry; None if the program lacks the class that it needs."""
         return None
 

@@ -33,9 +33,10 @@ from pyraft_fast._commands.machine_call import trace_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
+from pyraft_fast.machines._classes.method import Method, Parameter
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.codecs import CALL
-from pyraft_fast.machines._values.plain import replace_leaves, to_json
+from pyraft_fast.machines._values.plain import replace_scalars, to_json
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._plain import pack_plain
 
@@ -145,7 +146,7 @@ def _becomes_text(parameter: Parameter, word: Any) -> bool:
     """Whether a value that is no string would be read as one, as 5 is for `int | str`."""
     # `kinds` has msgspec's classes for the types within the annotation: for `int | str`, IntType
     # and StrType. Without `str` or `Any`, the node cannot keep a word as a string.
-    if isinstance(word, str) or not parameter.form.traits.kinds & {StrType, AnyType}:
+    if isinstance(word, str) or not parameter.form.traits.scalar_types & {StrType, AnyType}:
         return False
     # Only the type of the result matters, and Latin-1 can decode any bytes.
     text = word.decode("latin-1") if isinstance(word, bytes) else to_json(_with_text_keys(word))
@@ -164,14 +165,14 @@ def _loses_bytes(form: ValueType, data: Any, text: str) -> bool:
     before: list[bytes] = []
     after: list[bytes] = []
 
-    # We use `replace_leaves` only to visit each bytes object within the data.
-    replace_leaves(data, bytes, before.append)
+    # We use `replace_scalars` only to visit each bytes object within the data.
+    replace_scalars(data, bytes, before.append)
     if not before:
         return False
 
     try:
         # Parse the text as an argument (CALL), and turn the result back into lists and dicts.
-        replace_leaves(form.plain(form.parse(text, CALL)), bytes, after.append)
+        replace_scalars(form.plain(form.parse(text, CALL)), bytes, after.append)
     except DecodeError:  # the node will say what is wrong
         return False
     return not Counter(before) <= Counter(after)
@@ -187,7 +188,7 @@ def _encode_bool(word: bool, parameter: Parameter | None) -> int | str:
     string, we do not get here, because `_as_text` has refused the call.
     """
     traits = None if parameter is None else parameter.form.traits
-    is_mixed = traits and traits.hides_bools and not traits.kinds & {StrType, AnyType}
+    is_mixed = traits and traits.hides_bools and not traits.scalar_types & {StrType, AnyType}
     return str(word).lower() if is_mixed else int(word)
 
 

@@ -24,9 +24,15 @@ Each folder imports only those above it:
     _feed        a buffer of recent changes, for readers that follow a machine
     _versions    stored schemas, rolling upgrades of the program, and migrations
 
-The modules beside them connect machines to a node. `_machines` registers the classes, and
-`_command` puts their methods into the handler table. `_changes` implements `node.changes` and
-`node.until`. `_preview` shows the state on the status page, and `_state_report` in RAFT.STATE.
+The modules beside them connect machines to a node:
+
+    _machines      registers the classes, and has `_instance` create their objects
+    _command       puts a method into the handler table, with `_preparation`, `_command_run` and
+                   `_waiting`
+    _reading       runs other functions like reads, for the next three modules
+    _changes       `node.changes` and `node.until`
+    _preview       the state as the status page shows it
+    _state_report  the state as RAFT.STATE shows it
 
 These words recur:
 

@@ -24,9 +24,8 @@ We use the feed in these ways:
 The thread that applies the log never waits for a reader. It may add or drop changes between any two
 of these calls.
 
-A buffered change, called `record` here, has the item's `view`, its `name`, and its new `stored`
-value, or None if it is gone. `entry` is the log index, and `place` counts the changes in that
-entry.
+A buffered change has the item's `view`, its `name`, and its new `stored` value, or None if it is
+gone. `entry` is the log index, and `place` counts the changes in that entry.
 """
 
 from __future__ import annotations
@@ -44,12 +43,16 @@ from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast.errors import ConfigError, Unavailable
 from pyraft_fast.future import AwaitableCall, Future, in_thread
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import VERSION, shape_of
+from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._feed.dict_changes import DictChanges
 from pyraft_fast.machines._feed.feed import BufferedChange, Position, StateCopy, field_of
 from pyraft_fast.machines._feed.frozen import LazyItems, key_of
-from pyraft_fast.machines._machines import Machines, changed_key
-from pyraft_fast.machines._state.tables import StoredDict, StoredFields
+from pyraft_fast.machines._instance import changed_key
+from pyraft_fast.machines._machines import Machines
+from pyraft_fast.machines._reading import waiting_read
+from pyraft_fast.machines._state.fields import StoredFields
+from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 
 M = TypeVar("M", bound=Machine)
@@ -110,7 +113,7 @@ class Changes(Generic[M]):
         # During a rollout, that function raises TryAgain until the state has been migrated.
         self._read_state = machines.reading(kind, self._feed.whole)
         # The views of earlier versions, for `_needs_migration`. They have no hash, so we keep ids.
-        self._earlier_views = {*map(id, machines.earlier_parts(kind))}
+        self._earlier_views = {*map(id, machines.earlier_views(kind))}
         self._read = read
         self.position = since  # of the last change returned
         self.number: int | None = None  # of the next change in the feed
@@ -141,21 +144,21 @@ class Changes(Generic[M]):
         if (self.number or 0) % CHANGES_AT_ONCE == 0:
             await asyncio.sleep(0)  # before taking a change, so cancellation loses nothing
 
-        steps = self._steps()
+        pauses = self._next_change()
         try:
             while True:
-                step = next(steps)
-                if isinstance(step, Future):
-                    with contextlib.suppress(Exception):  # `_steps` looks at the answer
-                        await step
+                pause = next(pauses)
+                if isinstance(pause, Future):
+                    with contextlib.suppress(Exception):  # `_next_change` looks at the answer
+                        await pause
                 else:
-                    await asyncio.sleep(step)
+                    await asyncio.sleep(pause)
         except StopIteration as end:
             if end.value is None:
                 raise StopAsyncIteration from None
             return end.value  # type: ignore[no-any-return]
         finally:
-            steps.close()
+            pauses.close()
 
     # For threads
 
@@ -163,25 +166,25 @@ class Changes(Generic[M]):
         return self
 
     def __next__(self) -> Change:
-        steps = self._steps()
+        pauses = self._next_change()
         try:
             while True:
-                step = next(steps)
-                if isinstance(step, Future):
-                    _wait_for(step)
+                pause = next(pauses)
+                if isinstance(pause, Future):
+                    _wait_for(pause)
                 else:
-                    time.sleep(step)
+                    time.sleep(pause)
         except StopIteration as end:
             if end.value is None:
                 raise
             return end.value  # type: ignore[no-any-return]
         finally:
-            steps.close()
+            pauses.close()
 
     # Shared logic. These generators yield a future to wait for, or a number of seconds to sleep,
     # so that threads and coroutines can each wait in their own way.
 
-    def _steps(self) -> Generator[Future | float, None, Change | None]:
+    def _next_change(self) -> Generator[Future | float, None, Change | None]:
         """Return the next change of this machine, or None once the node has stopped."""
         feed = self._feed
         while True:
@@ -193,8 +196,8 @@ class Changes(Generic[M]):
                     continue
                 self.number = feed.find(self.position)
 
-            record = None if self.number is None else feed.get(self.number)
-            if self.number is None or (record is not None and self._needs_migration(record)):
+            buffered = None if self.number is None else feed.get(self.number)
+            if self.number is None or (buffered is not None and self._needs_migration(buffered)):
                 whole = yield from self._whole()
                 # None means that the node could not serve the state. Retry while the node runs.
                 if whole is not None or feed.has_ended:
@@ -202,10 +205,10 @@ class Changes(Generic[M]):
                 continue
 
             # The next change is in the buffer, or has not happened yet, or has been dropped.
-            if record is not None:
+            if buffered is not None:
                 self.number += 1
-                if record.view.key == self._key and self._is_new(record):
-                    return self._change(record)
+                if buffered.view.machine_key == self._key and self._is_new(buffered):
+                    return self._change(buffered)
             elif feed.next == self.number:
                 if feed.has_ended:
                     return None
@@ -217,28 +220,28 @@ class Changes(Generic[M]):
             elif feed.get(self.number) is None:  # check again: it may just have arrived
                 self.number = None  # it was dropped, so look up the position again
 
-    def _needs_migration(self, record: BufferedChange) -> bool:
+    def _needs_migration(self, buffered: BufferedChange) -> bool:
         """Whether an earlier version has made a change that the reader has yet to see.
 
         During a rollout, version 1 may still store euros while this reader expects cents. Only the
         migration can translate that, so the reader waits for the whole state in its own version.
         """
-        return id(record.view) in self._earlier_views and self._is_new(record)
+        return id(buffered.view) in self._earlier_views and self._is_new(buffered)
 
-    def _is_new(self, record: BufferedChange) -> bool:
+    def _is_new(self, buffered: BufferedChange) -> bool:
         """Whether a change comes after the reader's position.
 
         The reader may have got its position from a node that is ahead of ours. It has then already
         seen some of the changes that our node has yet to apply, and must not get them twice.
         """
         at = self.position
-        return at is None or (record.entry, record.place) > (at.entry, at.place)
+        return at is None or (buffered.entry, buffered.place) > (at.entry, at.place)
 
-    def _change(self, record: BufferedChange) -> Change:
+    def _change(self, buffered: BufferedChange) -> Change:
         """Decode a buffered change, and advance the reader's position to it."""
-        view, name, stored = record.view, record.name, record.stored
+        view, name, stored = buffered.view, buffered.name, buffered.stored
         value = None if stored is None else view.form_of(name).fetch(stored)
-        self.position = Position(self._feed.cluster(), record.entry, record.place)
+        self.position = Position(self._feed.cluster(), buffered.entry, buffered.place)
         return Change(
             self._kind,
             field_of(view, name),
@@ -374,6 +377,7 @@ def until(
             return [*found]
         return found.copy() if isinstance(found, StoredDict) else found
 
-    # `reading` needs the timeout too. During a rollout it waits for the newest version to become
+    # The read needs the timeout too. During a rollout it waits for the newest version to become
     # active, without calling the condition.
-    return Condition(read("until", machines.reading(kind, until, (seconds, TIMED_OUT))), seconds)
+    attempt = waiting_read(machines.lineage_of(kind), until, seconds, TIMED_OUT)
+    return Condition(read("until", attempt), seconds)

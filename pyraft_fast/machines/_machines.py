@@ -5,9 +5,7 @@ For `Node(machines=[Orders])`, `Machines.add` does three things:
 - It creates an instance of `Orders`, and one of each earlier version that the class names. Each is
   a *release*, and together they are the machine's *lineage*. The one that matches the stored state
   is active, or *in charge*.
-- It connects each instance to the node's data. The plain fields share the store "orders", and a
-  table gets its own, such as "orders.items". An instance sees a store through a *view*, also called
-  a part.
+- It tells the executor through which version's view to store the changes of each table.
 - It adds a command such as `orders.add` to the handler table for each read and write.
 
 All machines of a node share one transaction, so a write that calls another machine is atomic.
@@ -35,21 +33,23 @@ from pyraft_fast._legacy.machines.levels import EarlierLevels
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine, check_class
-from pyraft_fast.machines._classes.savepoints import EarlierMachine, OtherMachine
-from pyraft_fast.machines._classes.shape import Method, Shape, shape_of
-from pyraft_fast.machines._command import MachineCommand, waiting
+from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._classes.other_machines import EarlierMachine, OtherMachine
+from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.machines._command import MachineCommand
 from pyraft_fast.machines._execution.executor import MachineExecutor
-from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._feed.feed import Feed
+from pyraft_fast.machines._instance import make_machine
 from pyraft_fast.machines._preview import preview
-from pyraft_fast.machines._state.attributes import reset_caches
-from pyraft_fast.machines._state.tables import StoredFields
-from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.machines._reading import settled_read
+from pyraft_fast.machines._state.store_view import StoreView
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state_report import report_state
+from pyraft_fast.machines._versions.admission import admit_other, other_mismatch
 from pyraft_fast.machines._versions.catalog import entry_of
+from pyraft_fast.machines._versions.class_chain import classes_of
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.registry import Registry
-from pyraft_fast.machines._versions.release import classes_of
 
 M = TypeVar("M", bound=Machine)
 
@@ -70,16 +70,8 @@ class MachineHost(Protocol):
         """Owner of the handler table."""
 
 
-def changed_key(kind: type[Machine]) -> tuple[str, str]:
-    """Return the key on which a blocked caller waits for any change to a machine.
-
-    It is a tuple, so it cannot collide with the Redis keys on which commands like BLPOP wait.
-    """
-    return "machine", kind.machine_name
-
-
 class Machines:
-    """A node's machines. Every node adds them before it starts. `is_checked` has no effect.
+    """A node's machines. Every node adds them before it starts.
 
     `in_direct_read()` tells whether the running command is a read in its caller's thread.
     `cluster()` returns the cluster's id, or 0 until that is known.
@@ -88,7 +80,6 @@ class Machines:
     def __init__(
         self,
         node: MachineHost,
-        is_checked: bool = False,
         in_direct_read: Callable[[], bool] = bool,
         cluster: Callable[[], int] = int,
     ) -> None:
@@ -109,7 +100,7 @@ class Machines:
         self._views: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}
         self._others: dict[int, Any] = {}  # the proxies for `self.other`, by the id of the machine
         self._known: dict[type[Machine], Machine] = {}
-        self.methods: dict[str, Method] = {}  # the newest version of each command
+        self.methods: dict[str, Method] = {}  # the commands of the newest classes
         self.pinned_names: dict[str, str] = {}  # such as "orders.add@2" for "orders.add"
 
     def __contains__(self, kind: type[Machine]) -> bool:
@@ -150,7 +141,10 @@ class Machines:
     def _add(self, kind: type[Machine]) -> None:
         """Create an instance of each version of a class, and register its stores and commands."""
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
-        machines = [self._make(shape) for shape in shapes]
+        find_other = partial(self._other, kind.machine_name)
+        machines = [
+            make_machine(shape, self._transaction, find_other, self._random) for shape in shapes
+        ]
         # A new machine may get its data from the `migrate` of another, and would seem empty until
         # then. `awaited_by` names that other machine, so that the lineage can refuse early calls.
         lineage = Lineage(
@@ -168,11 +162,12 @@ class Machines:
             # Each field of timers has a hidden write, which the leader calls when a timer is due.
             self._executor.add_machine(timer.name for timer in release.shape.timers.values())
             self._others[id(release.machine)] = OtherMachine(release.machine)
-            for view in (release.machine._fields, *release.tables.values()):
-                self._views.setdefault(view.store_name, (lineage, {}))[1][release.version] = view
+            for view in release.views:
+                _, by_version = self._views.setdefault(view.store_name, (lineage, {}))
+                by_version[release.version] = view
                 # Changes and expiries must go through the active version's view. With one version,
                 # the executor can keep that view. With several, it asks `_find_view` each time, and
-                # so must the callback for expiries, which replaces the one that `_make` has set.
+                # so must the callback for expiries, which replaces that of `make_machine`.
                 if len(releases) == 1:
                     self._executor.add_sole_view(view)
                 else:
@@ -186,6 +181,7 @@ class Machines:
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor)
+            command.register()
             self._node.worker.handler[name] = command.spec()
             self._earlier_levels.add(lineage, name, command.runs)
             if name in lineage.newest.methods:
@@ -198,54 +194,6 @@ class Machines:
                 for spelling in command.usual_spellings():
                     self._node.store.databases.first_keys[spelling] = tables[0].data
 
-    def _make(self, shape: Shape) -> Machine:
-        """Create a machine and connect it to this node's stores."""
-        kind = shape.kind
-        transaction = self._transaction
-        try:
-            machine = kind()
-        except AttributeError as error:
-            raise ConfigError(
-                f"{kind.__name__}.__init__ cannot use the state: give the fields their defaults in "
-                "the class, and do not make it a dataclass"
-            ) from error
-
-        machine_name = kind.machine_name
-        key = changed_key(kind)
-        fields = StoredFields(
-            machine_name,
-            transaction,
-            {**shape.fields, **shape.implicit},  # implicit fields have no annotation
-            shape.defaults,
-        )
-        tables = {
-            name: shape.table_classes[name](f"{machine_name}.{name}", transaction, *forms)
-            for name, forms in shape.tables.items()
-        }
-        for view in (fields, *tables.values()):
-            view.key = key
-            self._node.store.changes.on_expired[view.store_name] = view.expired
-
-        # From here on, tables go by their attribute names, which may differ from the stored ones.
-        fields.attributes = shape.stated  # the attribute for each `Stored(name=...)`
-        tables = {shape.attribute(name): table for name, table in tables.items()}
-        for name, table in tables.items():
-            table.attribute = name
-        # The class only declares an index. `over` makes a working one for this node's table.
-        for name, index in shape.indexes.items():
-            vars(machine)[name] = index.over(tables[index.table], name)
-        vars(machine).update(
-            tables,
-            _work=transaction,
-            _fields=fields,
-            _others=partial(self._other, machine_name),
-            _random=self._random,
-        )
-        # A cache such as a `cached_property` would keep a result after the state has changed. This
-        # has the transaction clear the machine's caches before each command.
-        reset_caches(machine)
-        return machine
-
     def _random(self) -> random.Random:
         """The generator for the running command. A write that the leader executes has its own."""
         # `captured` collects such a write's changes for the log, and is None for other commands.
@@ -256,22 +204,22 @@ class Machines:
         owner = self._views.get(store_name)
         if owner is None:
             return None
-        lineage, parts = owner
-        return parts.get(lineage.active)
+        lineage, views = owner
+        return views.get(lineage.active)
 
     def _expired(self, view: StoreView, name: str) -> None:
         """Report an expiry through the class in charge, since the key has that class's meaning."""
         in_charge = self._find_view(view.store_name)
         (view if in_charge is None else in_charge).expired(name)
 
-    def earlier_parts(self, kind: type[Machine]) -> list[StoreView]:
-        """The parts through which the earlier versions of a class see their stores."""
+    def earlier_views(self, kind: type[Machine]) -> list[StoreView]:
+        """The views through which the earlier versions of a class see their stores."""
         lineage = self.versions.lineages[kind.machine_name]
         return [
             view
             for release in lineage.releases.values()
             if release is not lineage.newest
-            for view in (release.machine._fields, *release.tables.values())
+            for view in release.views
         ]
 
     def remove_items(self, store_name: str, names: list[str]) -> None:
@@ -309,16 +257,16 @@ class Machines:
         try:
             # This raises if the active version is newer than `wanted`, or older than the caller can
             # work with. In a write, it also raises while a migration refuses that machine's writes.
-            machine = lineage.admit_other(lineages[caller], wanted)
+            machine = admit_other(lineage, lineages[caller], wanted)
             if lineage.conflict:  # the reason why this program cannot use the stored state
                 raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
         except TryAgain as error:
-            # `deferred` makes the command fail even if the program catches the error.
-            raise transaction.deferred(error) from None
+            # `uncatchable` makes the command fail even if the program catches the error.
+            raise transaction.uncatchable(error) from None
         other: Any = self._others[id(machine)]
         if (machine.machine_version or 1) < wanted:
             # The other machine is not migrated yet, so only its unchanged commands may be called.
-            other = EarlierMachine(other, kind, lineage.other_mismatch(wanted))
+            other = EarlierMachine(other, kind, other_mismatch(lineage, wanted))
         return cast(Machine, other)
 
     def submit_pinned(self, submit: Callable[[list[Any]], Future], words: list[Any]) -> Future:
@@ -333,74 +281,21 @@ class Machines:
         """The reply to RAFT.STATE. Call it in a read."""
         return report_state(self.versions.lineages, self.reading, words)
 
-    def preview(self, name: str, part: str, offset: int, key: str | None) -> Any:
+    def preview(self, name: str, section: str, offset: int, key: str | None) -> Any:
         """Some of a machine's state, for the status page. Call it in a read."""
         if name not in self.versions.lineages:
             raise CommandError(f"this node has no machine {name!r:.100}")
         release = self.versions.lineages[name].newest
 
         def state(machine: Machine) -> Any:
-            return preview(release, part, offset, key)
+            return preview(release, section, offset, key)
 
         return self.reading(release.shape.kind, state)()
 
-    def reading(
-        self,
-        kind: type[M],
-        look: Callable[[M], Any],
-        patience: tuple[float | None, Any] | None = None,
-    ) -> Callable[[], Any]:
-        """Return a function that runs `look(machine)` like a read of the machine's newest class.
+    def reading(self, kind: type[M], look: Callable[[M], Any]) -> Callable[[], Any]:
+        """Return a function that runs `look(machine)` as a read, and may raise TryAgain."""
+        return settled_read(self.lineage_of(kind), look)
 
-        During a rollout, the state may still belong to an earlier version, which `look` would
-        misread. There are two ways to deal with that:
-
-        - Without `patience`, the function raises TryAgain until the newest class is active, all
-          converted items are in place, and all generated defaults are stored. The status page,
-          RAFT.STATE and `node.changes` use this.
-        - `node.until` passes `patience`, a timeout in seconds and the result to give after it. The
-          function then returns a `Wait`, which blocks the caller, until the newest class is active.
-          From then on, `look` gets converted items as any command does.
-        """
-        machine = self.find(kind)
-        lineage = self.versions.lineages[kind.machine_name]
-        release = lineage.newest
-
-        def admit(name: str) -> bool:
-            """Raise unless the newest class can read the state now.
-
-            `CommandRun` calls this before `look`. After a success, it may skip the call until the
-            machine's catalog entry changes.
-            """
-            if patience is not None and lineage.active < release.version:
-                machine.wait(*patience)  # raises NothingYet, which `waiting` turns into a `Wait`
-            # `converting` names the tables whose converted items are not all in place yet.
-            is_converting = patience is None and bool(lineage.entry.converting)
-
-            # `conflict` says why our class for the stored version, `lineage.version`, cannot use
-            # the state. If that version is an earlier one, the text is not about the newest class.
-            has_conflict = lineage.conflict and lineage.version >= release.version
-            if lineage.active != release.version or has_conflict or is_converting:
-                raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
-            if patience is None and release.awaits_defaults():
-                raise TryAgain(f"{lineage.name} is still waiting for the default of a new field")
-            # Until the catalog has an entry, each command notes its class's version in a hidden
-            # field, lest the data be taken for version 1. `stamp` returns whether it has set that
-            # field. A read never commits this.
-            return lineage.stamp(release)
-
-        # A command without parameters, whose result is passed on unencoded, and which may wait.
-        run = CommandRun(
-            self._transaction,
-            machine,
-            look.__name__,
-            look,
-            [],  # kinds
-            [],  # readers
-            None,  # more
-            None,  # form
-            lambda words, nothing: waiting(lineage, run, None, words, nothing),
-            True,  # may_wait
-            admit,
-        )
-        return lambda: run.read([look.__name__])
+    def lineage_of(self, kind: type[Machine]) -> Lineage:
+        """All versions of a class on this node. Raises ConfigError if it has none."""
+        return self.versions.lineages[self.find(kind).machine_name]

@@ -2,8 +2,8 @@
 
 Secrets are hidden before a value becomes text. Only the items that are shown are decoded.
 
-A *part* is one of the machine's dicts, or all of its other fields together. The result of `preview`
-looks like this:
+A *section* is one of the machine's dicts, or all of its other fields together. The result of
+`preview` looks like this:
 
     {"counts": {"orders": 25, "single values": 1}, "part": "orders", "from": 10, "step": 10,
      "type": "dict[str, Order]", "columns": ["key", "item"], "rows": [["a", "pen"], ...]}
@@ -27,7 +27,7 @@ from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.models import aliases_of
-from pyraft_fast.machines._values.traits import holds_secret
+from pyraft_fast.machines._values.traits.contents import holds_secret
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.release import Release
 
@@ -38,11 +38,11 @@ COLUMNS_MAX: Final = 200
 SINGLE_VALUES: Final = "single values"  # the fields that are no dicts; no field can have this name
 
 
-def preview(release: Release, part: str, offset: int, key: str | None) -> Any:
-    """The page of `part` at `offset`, or its item `key`. Call it in a read. Raises CommandError.
+def preview(release: Release, section: str, offset: int, key: str | None) -> Any:
+    """A section's page at `offset`, or its item `key`. Call it in a read. Raises CommandError.
 
-    An unknown part gives the largest dict, and no error. A page that is still open in a browser may
-    ask for a field that a new release has removed.
+    An unknown section gives the largest dict, and no error. A page that is still open in a browser
+    may ask for a field that a new release has removed.
     """
     machine = release.machine
     shape = release.shape
@@ -54,18 +54,18 @@ def preview(release: Release, part: str, offset: int, key: str | None) -> Any:
     forms = _single_forms(machine, shape)
     if forms or not counts:
         counts[SINGLE_VALUES] = len(forms)
-    if part not in counts:
-        part = largest
+    if section not in counts:
+        section = largest
 
-    last_page = max(counts[part] - 1, 0) // PAGE_ITEMS
+    last_page = max(counts[section] - 1, 0) // PAGE_ITEMS
     start = min(max(offset, 0), last_page * PAGE_ITEMS)
-    ranks = range(start, min(start + PAGE_ITEMS, counts[part]))
+    ranks = range(start, min(start + PAGE_ITEMS, counts[section]))
 
-    if part == SINGLE_VALUES:
+    if section == SINGLE_VALUES:
         page = _single_values(release, forms, ranks, key)
     else:
-        page = _items(release, part, ranks, key)
-    return {"counts": counts, "part": part, "from": start, "step": PAGE_ITEMS, **page}
+        page = _items(release, section, ranks, key)
+    return {"counts": counts, "part": section, "from": start, "step": PAGE_ITEMS, **page}
 
 
 def _single_forms(machine: Machine, shape: Shape) -> dict[str, ValueType]:
@@ -102,7 +102,7 @@ def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dic
         keys = [_read_key(table, wanted)]
 
     length_max = CELL_LENGTH_MAX if wanted is None else ITEM_LENGTH_MAX
-    key_redactor = Redactor(release, table.names, name)  # `names` is the keys' type
+    key_redactor = Redactor(release, table.key_form, name)
     redactor = Redactor(release, table.form, name)
     items = []
     for key in keys:
@@ -117,16 +117,16 @@ def _items(release: Release, name: str, ranks: range, wanted: str | None) -> dic
         [key_text, *(_text(fields.get(column, ""), length_max) for column in columns)]
         for key_text, fields in items
     ]
-    title = f"dict[{table.names.title}, {table.form.title}]"
+    title = f"dict[{table.key_form.title}, {table.form.title}]"
     return {"type": title, "columns": ["key", *columns], "rows": rows}
 
 
 def _read_key(table: Any, text: str) -> Any:
     try:
-        return table.names.read(text)
+        return table.key_form.read(text)
     except (msgspec.DecodeError, ValueError):
         raise CommandError(
-            f"the keys of {table.store_name} are {table.names.title}; "
+            f"the keys of {table.store_name} are {table.key_form.title}; "
             "write one as the table shows it"
         ) from None
 
@@ -202,9 +202,9 @@ class Redactor:
         if not isinstance(data, dict):
             return data
         shown = {}
-        for key, part in islice(data.items(), ITEM_LENGTH_MAX):
-            is_secret = part is not None and self._is_secret(str(key))
-            shown[str(key)] = REDACTED if is_secret else self._hidden(part)
+        for key, value in islice(data.items(), ITEM_LENGTH_MAX):
+            is_secret = value is not None and self._is_secret(str(key))
+            shown[str(key)] = REDACTED if is_secret else self._hidden(value)
         return shown
 
 

@@ -22,10 +22,11 @@ from pyraft_fast._native._elements import keys_at
 from pyraft_fast._output.redaction import MASK
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.timers import TimerTable
+from pyraft_fast.machines._classes.timer_table import TimerTable
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.recording import is_recorded
 
 OVERVIEW_ITEMS: Final = 10  # of each dict, when all fields are shown
 PAGE_ITEMS: Final = 100
@@ -41,12 +42,13 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
 
     A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page
     or 0. Each page is a separate read, so items that are removed between two pages shift the rest.
-    The first page of several may have `stored`; see `_stored`.
+    The first page of several may have `stored`; see `_backup_hint`.
     """
     name = str(words[1])
     if name not in lineages:
         known = ", ".join(sorted(lineages)) or "none"
         raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
+
     shape = lineages[name].newest.shape
     stored = lineages[name].newest.machine._fields.data
     # An implicit field has no annotation, and is shown only once a write has assigned it.
@@ -54,25 +56,19 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
     forms = {shape.attribute(name): form for name, form in (shape.fields | assigned).items()}
     tables = [*map(shape.attribute, shape.tables)]
     fields = [field for field in (*forms, *tables) if not field.startswith("@")]
-    offset, item, most = 0, None, OVERVIEW_ITEMS
+
+    offset, item, count_max = 0, None, OVERVIEW_ITEMS
     if len(words) > 2:
         if words[2] not in fields:
             known = ", ".join(fields) or "none"
             raise CommandError(f"{name} has no field {words[2]!r:.100}; it has {known}")
-        fields, most = [str(words[2])], PAGE_ITEMS
+        fields, count_max = [str(words[2])], PAGE_ITEMS
     if len(words) > 3:
-        if len(words) != 5 or option(words[3]) not in ("FROM", "ITEM"):
-            raise syntax_error()
-        if fields[0] not in tables:
-            raise CommandError(f"{name}.{fields[0]} is not a dict")
-        if option(words[3]) == "FROM":
-            offset = positive(words[4])
-        else:
-            item = words[4]
+        offset, item = _parse_selection(words, tables)
 
     def state(machine: Machine) -> dict[str, Any]:
         return {
-            field: _table(vars(machine)[field], offset, most, item)
+            field: _table(vars(machine)[field], offset, count_max, item)
             if field in tables
             else _field(machine, field, forms[field])
             for field in fields
@@ -82,11 +78,21 @@ def report_state(lineages: Mapping[str, Lineage], reading: Reading, words: Words
     shown = reading(shape.kind, state)()
     # This is the first page of one dict, and more pages follow.
     if len(words) == 3 and shown[fields[0]].get("next"):
-        shown[fields[0]] |= _stored(lineages[name], fields[0])
+        shown[fields[0]] |= _backup_hint(lineages[name], fields[0])
     return json.dumps({"machine": name, "version": shape.version, "fields": shown})
 
 
-def _stored(lineage: Lineage, attribute: str) -> dict[str, Any]:
+def _parse_selection(words: Words, tables: list[str]) -> tuple[int, Any]:
+    """Parse `FROM offset` or `ITEM key`. Returns the offset or 0, and the key or None."""
+    if len(words) != 5 or option(words[3]) not in ("FROM", "ITEM"):
+        raise syntax_error()
+    _, machine, field, keyword, argument = words
+    if field not in tables:
+        raise CommandError(f"{machine}.{field} is not a dict")
+    return (positive(argument), None) if option(keyword) == "FROM" else (0, argument)
+
+
+def _backup_hint(lineage: Lineage, attribute: str) -> dict[str, Any]:
     """Tell the command-line tool how to read a whole dict from a backup, without paging.
 
     The tool lacks the program's classes. So the result is empty unless the stored data look just as
@@ -104,8 +110,8 @@ def _stored(lineage: Lineage, attribute: str) -> dict[str, Any]:
     # The stored items must have all their defaults, and no data left over from removed fields. The
     # catalog can vouch for that only if it describes this very class.
     is_complete = field in entry.complete or not traits.has_defaults
-    is_known = lineage.is_recorded(lineage.newest) and not entry.removed and is_complete
-    if not (is_known and traits.is_shown_as_stored and table.names.kind in (str, int)):
+    is_known = is_recorded(lineage, lineage.newest) and not entry.removed and is_complete
+    if not (is_known and traits.is_shown_as_stored and table.key_form.kind in (str, int)):
         return {}
     if _secret_commands(table):  # the backup has the arguments that `_table` would mask
         return {}
@@ -121,22 +127,25 @@ def _field(machine: Machine, name: str, form: ValueType) -> dict[str, Any]:
     return {"type": form.title, "value": json.loads(_encoded(form, value))}
 
 
-def _table(table: StoredDict, offset: int, most: int, item: Any) -> dict[str, Any]:
-    """Return up to `most` items from `offset` on, or only the one whose key is `item`."""
+def _table(table: StoredDict, offset: int, count_max: int, item: Any) -> dict[str, Any]:
+    """Return up to `count_max` items from `offset` on, or only the one whose key is `item`."""
     count = len(table)
     keys: Iterable[Any]
     if item is None:
-        keys = map(table.key_of, _names(table, min(offset, count), min(offset + most, count)))
+        keys = map(table.key_of, _names(table, min(offset, count), min(offset + count_max, count)))
     else:
         try:
-            key = table.names.read(item)  # `names` is the type of the keys
+            key = table.key_form.read(item)
         except (msgspec.DecodeError, ValueError):
-            raise CommandError(f"the keys of {table.store_name} are {table.names.title}") from None
+            raise CommandError(
+                f"the keys of {table.store_name} are {table.key_form.title}"
+            ) from None
         keys = [key] if key in table else []
+
     secret_commands = _secret_commands(table)
     items, size_bytes = [], 0
-    for key in islice(keys, most):
-        pair = _encoded(table.names, key), _encoded(table.form, table[key])
+    for key in islice(keys, count_max):
+        pair = _encoded(table.key_form, key), _encoded(table.form, table[key])
         shown_key, value = map(json.loads, pair)
         if secret_commands and table[key].command in secret_commands:
             value = _masked_timer(value)
@@ -144,9 +153,10 @@ def _table(table: StoredDict, offset: int, most: int, item: Any) -> dict[str, An
         size_bytes += sum(map(len, pair))
         if size_bytes > PAGE_BYTES:
             break
+
     end = offset + len(items)
     return {
-        "type": f"dict[{table.names.title}, {table.form.title}]",
+        "type": f"dict[{table.key_form.title}, {table.form.title}]",
         "count": count,
         "items": items,
         "next": end if item is None and end < count else 0,

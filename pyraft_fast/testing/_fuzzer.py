@@ -21,7 +21,8 @@ from hypothesis.errors import NoSuchExample, Unsatisfiable
 from pyraft_fast._base.refusals import UnknownCommand
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
+from pyraft_fast.machines._classes.method import Method, Parameter
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.answer import Answer
 from pyraft_fast.testing._cluster import Cluster
 from pyraft_fast.testing._steps import ClusterEvent, CommandStep, Step, source_of_test

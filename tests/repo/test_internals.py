@@ -123,7 +123,7 @@ INTERNALS = {
             "_server/process/importing.py": "a dedicated process knows which module to import",
             "_server/time_limits/watchdog.py": "it names a slow line, and spares a debugger",
             "future.py": "a future shows where it waits, as a coroutine does",
-            "machines/_classes/machine.py": "it notices two converters with the same name",
+            "machines/_classes/converts.py": "it notices two converters with the same name",
             "machines/_values/hooks.py": "a stored `Struct` loads although its hook refuses it",
         },
     ),

@@ -34,7 +34,11 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "replaced-timer-runs",
         "the call for a timer runs the later timer that has replaced it",
-        ("machines._classes.timers:TimerTable.fire", "_ms(self._due(timer)) == due_ms", "due_ms"),
+        (
+            "machines._classes.timer_table:TimerTable.fire",
+            "_ms(self.due_time(timer)) == due_ms",
+            "due_ms",
+        ),
     ),
     bug(
         "blind-to-flight",

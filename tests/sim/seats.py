@@ -13,7 +13,8 @@ from pyraft_fast import converts
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.machines._indexes.indexer import Indexer
-from pyraft_fast.machines._versions import driver, migration
+from pyraft_fast.machines._versions import driver, migration, migration_job
+from pyraft_fast.machines._versions.job_context import JobContext
 from tests.sim.kinds import Client, Kind
 from tests.sim.lines import is_doubtful
 from tests.unit.machines.seats import EURO, First, OldSeat, Seat, Second, Third
@@ -51,13 +52,13 @@ def small_steps() -> Iterator[tuple[object, str, Any]]:
         yield from [0.1] * (step == "move")  # so that writes meet items that are not moved yet
         yield from submit(self, name, step, *arguments)
 
-    submit = driver.MigrationDriver._submit
-    yield driver.MigrationDriver, "_submit", submit_late
+    submit = JobContext.submit_as
+    yield JobContext, "submit_as", submit_late
     yield migration, "SMALL_BYTES_MAX", 0
-    yield driver, "STEP_SECONDS", 0
+    yield migration_job, "PAGE_CPU_SECONDS", 0
     yield thresholds, "switch_items_max", 5
     yield driver, "ITEMS_MAX", 4
-    yield driver.MigrationDriver, "_fork", rehearse_here
+    yield JobContext, "fork", rehearse_here
     yield SnapshotScheduler, "save_copy", lambda self, saved, _: self.want(saved, None)
 
 
@@ -90,9 +91,11 @@ class Buyers(Kind):
             return
         lineage = machine.host.machines.versions.lineages["seats"]
         for table in (it for one in lineage.releases.values() for it in one.tables.values()):
-            for view in table.views:
+            for view in table.derived_views:
                 if isinstance(view, Indexer) and view._is_started and view._steps is None:
-                    items = {name: view.table.raw(name) for name in dict.keys(table.data)}
+                    items = {
+                        name: view.table.committed_value(name) for name in dict.keys(table.data)
+                    }
                     self.require(view._indexed == items, "an index follows its dict", machine.nid)
 
     async def _deploy_all(self) -> None:

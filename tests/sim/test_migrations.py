@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast.errors import TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._versions import driver
+from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
@@ -46,22 +46,22 @@ def entry(node: simulated.Machine) -> Any:
 
 
 def test_a_job_that_starts_over_does_not_switch_twice(monkeypatch: pytest.MonkeyPatch) -> None:
-    propose, switches = driver.MigrationDriver._submit, []
+    propose, switches = JobContext.submit_as, []
 
     def interrupted(self: Any, name: str, step: str, *arguments: Any) -> Any:
         job = propose(self, name, step, *arguments)
         if step == "switched" and not switches:
             switches.append(next(job))
             yield 0.00001  # it is computed but not committed, and the next job begins at once
-            self._cluster.loop.call_soon(self.start)
+            self.cluster.loop.call_soon(self.cluster.machines.drive, True)
             raise TryAgain
         yield from job
 
     def slow_save(self: Any, *arguments: Any, **named: Any) -> Any:
         yield 0.2
 
-    monkeypatch.setattr(driver.MigrationDriver, "_submit", interrupted)
-    monkeypatch.setattr(driver.MigrationDriver, "_save", slow_save)
+    monkeypatch.setattr(JobContext, "submit_as", interrupted)
+    monkeypatch.setattr(JobContext, "_save", slow_save)
     with Scene(3) as scene:
         nodes, world = [*scene.simulation.machines.values()], scene.simulation.world
         scene.until(call(scene.leader(), "seats.fill", 1, 3).done)

@@ -1,6 +1,6 @@
 """Works with the stored timers of machines, for code that may lack the program's classes.
 
-A timer is a call of a machine's write that is to run later (`machines._classes.timers`). An
+A timer is a call of a machine's write that is to run later (`machines._classes.timer_table`). An
 operator can keep one timer or all of them from running, with RAFT.TIMER HOLD. Such *holds* are keys
 in a named store, and so are replicated.
 

@@ -16,7 +16,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.machines.values import Level3ValueType
 from pyraft_fast._native._elements import HashOrder
-from pyraft_fast.machines._classes.shape import FieldMigration
+from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._state.interfaces import ItemConversion
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.views import END, READ_NAMES

@@ -13,8 +13,8 @@ from pyraft_fast._legacy.machines.factories import item_lacks_varying, word_lack
 from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast._legacy.machines.level9_codecs import level9_type
 from pyraft_fast.machines._state.rules import MachineRules
+from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._values.value_type import ValueType
 
 TEXTS: Final = (str, bytes, tuple)
@@ -62,16 +62,20 @@ class EarlierRules(Level8Rules):
         if not table.transaction.is_replicated_write():
             return None
         was_in_loop = table.has_read_items and self.counts_as_read(table, value, is_get=False)
-        if not (name in table.updated or was_in_loop):
+        if not (name in table.read_names or was_in_loop):
             return False
         return _looks_added_to(table.fetch(name), value)
 
     def awaits_default(self, view: StoreView, name: str | None) -> bool:
         """Only if its factory varies."""
         names = dict.keys(view.data) if name is None else [name]
-        return any(item_lacks_varying(view.form_of(key), view.raw(key)) for key in names)
+        return any(
+            item_lacks_varying(view.form_of(key), view.committed_value(key)) for key in names
+        )
 
-    def refuses_gaps(self, arguments: Iterable[tuple[ValueType | None, object]]) -> bool:
+    def refuses_missing_defaults(
+        self, arguments: Iterable[tuple[ValueType | None, object]]
+    ) -> bool:
         """Only if its factory varies."""
         return any(form and word_lacks_varying(form, word) for form, word in arguments)
 

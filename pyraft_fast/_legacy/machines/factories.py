@@ -12,7 +12,7 @@ from typing import Any, get_origin
 
 import msgspec
 
-from pyraft_fast.machines._values import models, records
+from pyraft_fast.machines._values import models, record_classes, records
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.purpose import CALL
 from pyraft_fast.machines._values.records import CONSTANT_FACTORIES, RecordField
@@ -26,7 +26,7 @@ def varies(factory: Any) -> bool:
     if factory is None or factory in CONSTANT_FACTORIES:
         return False
     if models.is_record(factory):
-        has_hook = bool(records.post_init_of(factory))
+        has_hook = bool(record_classes.post_init_of(factory))
         return has_hook or any(map(_is_varying, records.list_fields(factory)))
     code = getattr(factory, "__code__", None)
     if code is None or code.co_freevars or code.co_argcount:

@@ -18,15 +18,16 @@ from pyraft_fast._legacy.machines.hooks import CopyingModel, rebuild_derived
 from pyraft_fast._legacy.machines.level9_codecs import Level9Builder, level9_type, rebuilt
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
-from pyraft_fast.machines._values import models, records
+from pyraft_fast.machines._values import models, record_classes
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, Scalar
 from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
 from pyraft_fast.machines._values.hooks import rebuilder
-from pyraft_fast.machines._values.leaves import real_class
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.purpose import TRIAL, Purpose
-from pyraft_fast.machines._values.rare_codecs import Deque, Tagged
+from pyraft_fast.machines._values.rare_codecs import Deque
+from pyraft_fast.machines._values.tagged import Tagged
+from pyraft_fast.machines._values.times import real_class
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -68,16 +69,16 @@ class FormerBuilder(Level9Builder):
         return None
 
     def build_other(self, hint: Any) -> Codec:
-        return self._or_foreign(hint, partial(Scalar, hint))
+        return self.or_foreign(hint, partial(Scalar, hint))
 
-    def revised(self, hint: Any, own: Codec, former: Foreign | None) -> Codec:
-        return former or own
+    def two_formats(self, hint: Any, exact: Codec, json_codec: Foreign | None) -> Codec:
+        return json_codec or exact
 
     def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
         is_special = models.is_model(cls) or issubclass(cls, (msgspec.Struct, Enum, dict, tuple))
-        if is_special or not records.has_hook(cls):
+        if is_special or not record_classes.has_hook(cls):
             return rebuilder(cls)
-        return partial(rebuild_derived, cls, records.post_init_of(cls))
+        return partial(rebuild_derived, cls, record_classes.post_init_of(cls))
 
     def stored_tags(self, names: list[str]) -> list[str]:
         return names
@@ -85,13 +86,13 @@ class FormerBuilder(Level9Builder):
 
 def former_type(form: ValueType) -> ValueType:
     """A type with those codecs. If that release cannot even start with it, it gets 0.9's."""
-    if form.former is None:
+    if form.level8_type is None:
         try:
             former = rebuilt(form, FormerBuilder)
         except ConfigError:
             former = level9_type(form)
-        form.former = former.former = former
-    return form.former
+        form.level8_type = former.level8_type = former
+    return form.level8_type
 
 
 def former_shape(shape: Shape) -> Shape:
@@ -112,7 +113,8 @@ def former_shape(shape: Shape) -> Shape:
         fields=fields,
         defaults=defaults,
         methods={name: method.with_forms(former_type) for name, method in shape.methods.items()},
-        steps={
-            name: step._replace(old=former_type(step.old)) for name, step in shape.steps.items()
+        converters={
+            name: step._replace(old=former_type(step.old))
+            for name, step in shape.converters.items()
         },
     )

@@ -15,11 +15,11 @@ from __future__ import annotations
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
+from pyraft_fast.machines._values.building.tree import TreeBuilder
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.differences import Comparison
-from pyraft_fast.machines._values.rare_codecs import Tagged
+from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.traits import Traits
-from pyraft_fast.machines._values.tree import TreeBuilder
 from pyraft_fast.machines._values.value_type import ValueType
 
 # By the traits of the current type, since a compiled `ValueType` has no weak references.
@@ -36,9 +36,9 @@ class Level9Tagged(Tagged):
 
 
 class Level9Builder(TreeBuilder):
-    """Builds a graph with such unions."""
+    """Builds the codecs of that release."""
 
-    tagged_codec = Level9Tagged
+    tagged_codec: type[Tagged] = Level9Tagged
 
     def abandon(self, codec: RecordCodec, error: TypeError) -> None:
         """Let the codec store empty records."""

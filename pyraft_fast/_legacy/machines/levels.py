@@ -19,16 +19,19 @@ from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
-from pyraft_fast.machines._classes.shape import Method, Parameter, Shape
+from pyraft_fast.machines._classes.method import Method, Parameter
+from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._state.attributes import assign_attribute, assign_for_command
 from pyraft_fast.machines._state.containers import PausedTtlTable
-from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.machines._state.store_view import StoreView
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.arguments import reading
 from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.model_codecs import Model
 from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._versions.admission import admit_other, admit_pin
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 
@@ -49,10 +52,10 @@ def level_of(shape: Shape) -> int:
         for parameter in (*method.parameters, method.more)
         if parameter
     ]
-    parts = (part for form in (*shape.forms, *given) for part in form.traits.parts)
+    parts = (part for form in (*shape.forms, *given) for part in form.traits.codecs)
     if any(isinstance(part, Model) for part in parts):
         return rules.COMPLETE_VALUES
-    is_new = shape.indexes or shape.steps or shape.drops
+    is_new = shape.indexes or shape.converters or shape.drops
     needs_codec = any(decoder_of(form) is None for form in shape.forms)
     return rules.MACHINE_CATALOG if is_new or needs_codec else rules.AGREEMENTS
 
@@ -82,7 +85,7 @@ class EarlierLevels:
         self._lineages = {**self._lineages, lineage.name: lineage}
         for version, run in runs.items():
             release = lineage.releases[version]
-            keep_fingerprints(release.former.shape, release.methods[name])
+            keep_fingerprints(release.legacy.shape, release.methods[name])
             self._commands.append((lineage, release, release.methods[name], run))
         lineage.transaction.level = 0  # so that the next command calls `enter`
 
@@ -95,7 +98,7 @@ class EarlierLevels:
         if level == rules.COMPUTED_WRITES:
             for lineage, _, method, run in self._commands:
                 traits = method.answer.traits
-                if traits.may_show_bools and not traits.is_foreign:
+                if traits.may_show_bools and not traits.is_unknown_to_msgspec:
                     old = cache(partial(Level2ValueType, method.answer))
                     self._replace(run, answer=partial(_kept_answer, lineage, run, old, run.answer))
         if level >= rules.COMPUTED_WRITES or not lineages:
@@ -129,12 +132,12 @@ class EarlierLevels:
                 codecs = {name: old(form) for name, form in fields.forms.items()}
                 self._replace(fields, codecs=codecs)
                 for table in release.tables.values():
-                    keys = table.names.traits
+                    keys = table.key_form.traits
                     if not (keys.has_spellings or keys.has_changing_text):
                         self._replace(table, spellings=None)  # a set is found in only one order
                     self._replace(
                         table,
-                        names=with_old_nan_check(old(table.names)),
+                        key_form=with_old_nan_check(old(table.key_form)),
                         value_codec=old(table.form),
                     )
         for _, _, method, run in self._commands:
@@ -151,9 +154,9 @@ class EarlierLevels:
             more=method.more and _reader(method, method.more, old),
         )
         if level < rules.COMPLETE_VALUES:
-            self._replace(run, screen=None)
+            self._replace(run, default_check=None)
         if level < rules.MACHINE_CATALOG:
-            needed = level_of(release.former.shape)
+            needed = level_of(release.legacy.shape)
             self._replace(run, admit=partial(_admit, lineage, release, method, needed))
 
     def _adapt_state(self, release: Release, level: int) -> None:
@@ -169,10 +172,10 @@ class EarlierLevels:
         for name, table in release.tables.items():
             self._replace(table, value_codec=old(table.form))
             if level < rules.COMPLETE_VALUES and isinstance(table, PausedTtlTable):
-                self._shadow(table, put=partial(StoreView.put, table))
+                self._shadow(table, store_directly=partial(StoreView.store_directly, table))
             kind = Level2Dict if level < rules.MACHINE_CATALOG else Level4Dict
-            self._shadow(release.machine, **{name: stand_in(kind, table, old(table.names))})
-            for view in table.views:
+            self._shadow(release.machine, **{name: stand_in(kind, table, old(table.key_form))})
+            for view in table.derived_views:
                 if isinstance(view, Indexer) and view.sorts_keys:  # ties follow the keys' text
                     self._replace(view, sorts_keys=False)
                     self._restoring.callback(view.stop)
@@ -198,7 +201,7 @@ class EarlierLevels:
         lineage, transaction = self._lineages.get(kind.machine_name), caller.transaction
         if lineage is None:
             return self._find(kind)
-        machine = lineage.admit_other(caller, kind.machine_version or 1)
+        machine = admit_other(lineage, caller, kind.machine_version or 1)
         if lineage.conflict and not transaction.is_write:
             raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
         return machine
@@ -264,15 +267,15 @@ def _reader(method: Method, parameter: Parameter, old: Any) -> Callable[..., Any
 
 
 def _admit(lineage: Lineage, release: Release, method: Method, needed: int, called: str) -> bool:
-    """`Lineage.admit` at level 2, for a class whose features need the level `needed`.
+    """`admission.admit` at level 2, for a class whose features need the level `needed`.
 
     A class may gain an index and keep its version. Its earlier writes must still take effect.
     """
-    converts = release.shape.steps or release.shape.drops
+    converts = release.shape.converters or release.shape.drops
     can_replay = method.is_write and (not converts or lineage.version in (0, release.version))
     if needed >= rules.MACHINE_CATALOG and not can_replay:
         _refuse(method, called)
-    return lineage.admit_pin(release, method, called)
+    return admit_pin(lineage, release, method, called)
 
 
 def _refuse(method: Method, called: str) -> NoReturn:

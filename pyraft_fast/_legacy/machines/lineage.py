@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._legacy import rules
-from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._classes.state_fields import VERSION
+from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 
@@ -32,7 +33,7 @@ class EarlierLineage(Lineage):
         if not release.shape.kind.machine_version:
             return super()._losses(release, field)
         matters = self.holds(field, self.entry.schema) or field in release.schema
-        return release.losses(field, self.entry, may_grow=False) if matters else []
+        return field_losses(release, field, self.entry, may_grow=False) if matters else []
 
     def start_views(self) -> None:
         (super().start_views if self._has_catalog else self.stop_views)()
@@ -42,7 +43,7 @@ class EarlierLineage(Lineage):
         machine, fields = release.machine, release.machine._fields
         if machine.machine_version and not self.entry.version:
             has_state = any(view.data for view in (fields, *release.tables.values()))
-            before = fields.before(VERSION) or (1 if has_state else release.version)
+            before = fields.stored_or_default(VERSION) or (1 if has_state else release.version)
             if before < release.version:
                 machine.migrate(before)
         return super().stamp(release)

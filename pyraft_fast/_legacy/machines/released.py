@@ -10,7 +10,8 @@ from typing import Any, Final
 from pyraft_fast._commands.state.rules import REVISED_READY_WRITES
 from pyraft_fast._legacy import rules
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import Method, Shape
+from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._classes.shape import Shape
 
 Write = Callable[..., Any]
 

@@ -10,14 +10,15 @@ from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines.conversion import conversion_of
 from pyraft_fast._legacy.machines.migration import replay_switch
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._state.transaction import MachineTransaction, TooManyItems
+from pyraft_fast.machines._state.migrate_signals import TooManyItems
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.lineage import Job, Lineage
-from pyraft_fast.machines._versions.migration import swap
 from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
+from pyraft_fast.machines._versions.stores import swap
 
 CURSOR_ITEMS: Final = 256  # per entry
 POLL_SECONDS: Final = 0.005
@@ -39,7 +40,7 @@ def finish_conversion(
             conversion = conversion_of(release.tables[name])
             if not conversion.prepare():
                 cursor = conversion.next_cursor(CURSOR_ITEMS)
-                yield from submit(release.step_name, "convert", name, cursor)
+                yield from submit(release.old_log_command, "convert", name, cursor)
             yield POLL_SECONDS
 
     converting = lineage.entry.converting
@@ -50,7 +51,7 @@ def last_conversion_step(lineage: Lineage) -> list[Any]:
     """The entry that ends the conversion of one table at once. Raises CommandError."""
     release, table = lineage.releases[lineage.entry.version], min(lineage.entry.converting)
     conversion_of(release.tables[table]).values(END)
-    return step_words(lineage, release.step_name, "convert", table, END)
+    return step_words(lineage, release.old_log_command, "convert", table, END)
 
 
 def apply_step(
@@ -71,17 +72,18 @@ class EarlierSteps(MigrationSteps):
         entry, lineage = decode(data), self._lineages[self._machine]
         release = lineage.releases[entry.version]
         plan = Plan(lineage, release, decode(before))
-        if plan.source >= entry.version:
+        if plan.old_version >= entry.version:
             return self._entry
         try:
             replay_switch(plan, items_max)
         except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
             return self._entry
-        for store_name in plan.dropped:
+        for store_name in plan.dropped_stores:
             swap(self._databases, store_name, store_name + SPARE)
-        self._commands = commands
-        converting = dict.fromkeys(sorted(plan.steps.keys() & release.tables.keys()), 0)
-        self._entry = entry.but(converting=converting, spare=plan.dropped)
+        self._has_switched = True
+        self._command_changes = commands
+        converting = dict.fromkeys(sorted(plan.converters.keys() & release.tables.keys()), 0)
+        self._entry = entry.but(converting=converting, spare=plan.dropped_stores)
         for name in converting if is_all else ():
             self._entry = self.convert(name, END)
         return self._entry

@@ -7,11 +7,19 @@ from functools import cache
 from typing import Any, Final
 
 from pyraft_fast.machines._state.containers import DefaultTable
+from pyraft_fast.machines._state.store_view import GONE
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._state.transaction import GONE
 from pyraft_fast.machines._values.value_type import ValueType
 
-SHARED: Final = ("held", "set_names", "changes", "deadlines", "removed", "updated", "key")
+SHARED: Final = (
+    "held",
+    "assigned_names",
+    "changes",
+    "deadlines",
+    "removed",
+    "read_names",
+    "machine_key",
+)
 TEXT: Final = ValueType(str, "key")  # a table with such keys adds no view of its own
 
 
@@ -74,7 +82,7 @@ class Level2Dict(Level4Dict):
         self.removed.clear()
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        self.updated.clear()
+        self.read_names.clear()
         super().__setitem__(key, value)
 
     def items(self) -> Any:
@@ -96,7 +104,7 @@ def stand_in(old: type[Level4Dict], table: StoredDict, names: ValueType) -> Leve
     StoredDict.__init__(other, table.store_name, table.transaction, TEXT, table.value_codec)
     for name in SHARED:
         setattr(other, name, getattr(table, name))
-    other.table, other.names, other.has_str_keys = table, names, table.has_str_keys
+    other.table, other.key_form, other.has_str_keys = table, names, table.has_str_keys
     other.spellings = None if old is Level2Dict else table.spellings
     if isinstance(other, DefaultTable) and isinstance(table, DefaultTable):
         other.default_factory = table.default_factory

@@ -15,9 +15,10 @@ from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast._legacy.machines.level9_codecs import Level9ValueType
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import MapCodec, Scalar
+from pyraft_fast.machines._values.conversions.state import ITEM_BYTES_MAX, too_large
 from pyraft_fast.machines._values.fingerprinted import decoder_of
 from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_ENCODE, LEGACY_STORE, Purpose
-from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, too_large
+from pyraft_fast.machines._values.value_type import ValueType
 
 SHARED: Final = "root", "codec", "kind", "title", "declared", "traits", "classes", "is_simple"
 UNFOLDED: Final = Purpose("stored", "zones", "no folds", "legacy")
@@ -41,7 +42,7 @@ class Level4ValueType(Level9ValueType):
             setattr(self, name, getattr(exact, name))
         traits, self._decode, self.is_fixed = exact.traits, decoder_of(exact), exact.is_frozen
         self.escapes_null = self.has_enums = self.has_iterables = self.has_open_models = False
-        self._is_unusual = self._decode is None or any(map(_has_json_keys, traits.parts))
+        self._is_unusual = self._decode is None or any(map(_has_json_keys, traits.codecs))
         self._has_hooks = any(record.post_init for record in traits.records)
 
     def _is_lifted(self, is_typed: bool) -> bool:
@@ -52,15 +53,15 @@ class Level4ValueType(Level9ValueType):
             return ValueType.read(self, word, is_typed)
         if self._is_lifted(is_typed) or self.is_prepared(word):
             return self.parse(word, ARGUMENT if is_typed else TEXT)
-        if self.traits.has_parts and type(word) is str and word[:1] in ("{", "["):
+        if self.traits.takes_json and type(word) is str and word[:1] in ("{", "["):
             return msgspec.json.decode(word, type=self.kind, strict=False)
         return msgspec.convert(word, self.kind, strict=False)
 
     def answer(self, value: Any) -> Any:
         """A value as every caller gets it. An error undoes the write, so it must match too."""
-        if self._is_unusual or self.traits.has_sets or kinds.AnyType in self.traits.kinds:
+        if self._is_unusual or self.traits.has_sets or kinds.AnyType in self.traits.scalar_types:
             value = self.root.lower(value, ANSWER)
-        return plain.replace_leaves(plain.plain(value), bool, int)
+        return plain.replace_scalars(plain.plain(value), bool, int)
 
     def keep(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
         if self.is_simple:

@@ -1,7 +1,7 @@
 """Makes the calls that machines have scheduled, when they are due.
 
-A timer is an item in a machine's replicated state (`machines._classes.timers`). It is run by an
-ordinary call to a hidden write, with the words `write key due_ms [error [command]]`. That write
+A timer is an item in a machine's replicated state (`machines._classes.timer_table`). It is run by
+an ordinary call to a hidden write, with the words `write key due_ms [error [command]]`. That write
 changes nothing unless the key still has a timer for `due_ms`. So it does no harm if two nodes call
 the same timer, and a timer whose call is lost stays due.
 

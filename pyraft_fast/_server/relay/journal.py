@@ -39,7 +39,7 @@ from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._state.transaction import StoreView
+from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._versions import catalog
 
 FRAME_ITEMS_MAX: Final = 1000
@@ -91,7 +91,7 @@ class Journal:
         """Record the changes that a command has made to one store. The feed calls this."""
         # `ends` has all expiry times in the store, and `part.deadlines` those that this command has
         # changed. Send the resulting time of each touched item, unless the store has none at all.
-        ends = part.ends
+        ends = part.stored_deadlines
         names = {*part.changes, *part.deadlines} if ends or part.deadlines else ()
         deadlines = {name: ends.get(name) for name in names}
         self._add(part, dict(part.changes), deadlines, [*part.removed])

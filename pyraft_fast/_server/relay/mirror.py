@@ -24,7 +24,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast.machines._feed.feed import BufferedChange
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._state.transaction import StoreView
+from pyraft_fast.machines._state.store_view import StoreView
 
 
 class Mirror:
@@ -107,12 +107,12 @@ class Mirror:
             part.changes.update(changes)
             part.deadlines.update(deadlines)
             part.removed.update(removed)
-            part.put(self._store.databases.enter(title))
+            part.store_directly(self._store.databases.enter(title))
             part.forget()  # clears the view for the next command's changes
             if self._waits:
-                # A read waits for the whole store (`part.key`), or for single items. As on a node,
-                # a new deadline alone does not wake the readers of an item.
-                touched.update([part.key], ((title, name) for name in changes))
+                # A read waits for the whole store (`part.machine_key`), or for single items. As on
+                # a node, a new deadline alone does not wake the readers of an item.
+                touched.update([part.machine_key], ((title, name) for name in changes))
         self._store.version = version
 
         for woken, wait in self._waits.items():

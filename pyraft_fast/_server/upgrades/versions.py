@@ -692,7 +692,7 @@ class Versions:
         return self.owner.save_copy(saved, path)
 
     def switched(self) -> None:
-        """Let writes go on, now that a machine's switch to its next version has ended."""
+        """Let reads go on, now that a machine's switch to its next version has ended."""
         self.owner.update_serving()
 
     def overview(self) -> dict[str, Any]:
@@ -861,7 +861,7 @@ class Versions:
 
     def _step(self, name: str) -> Function:
         """The handler for a step of a migration. Raises CannotApply."""
-        function = self.machines.step(name, self.may_accept)
+        function = self.machines.step_handler(name, self.may_accept)
         # The name is MIGRATE, which may be followed by a machine and its version. "" and "0" are
         # the defaults for those two. The applier is inside the entry by now, hence `is_begun`.
         _, machine, version, *_ = *name.split(), "", "0"

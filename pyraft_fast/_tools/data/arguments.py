@@ -25,7 +25,7 @@ from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import StorageError
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import GIVEN
-from pyraft_fast.machines._values.value_type import PREPARED
+from pyraft_fast.machines._values.conversions.words import PREPARED
 
 
 class Arguments:

@@ -41,12 +41,13 @@ from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast._server.upgrades.programs import Definitions
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._values.value_type import noting
+from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._versions import advice
+from pyraft_fast.machines._versions.compatibility import evolution_of, is_timers
+from pyraft_fast.machines._versions.labels import renamings
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.registry import Registry
-from pyraft_fast.machines._versions.release import is_timers
-from pyraft_fast.machines._versions.schema import OPTIONAL, record_fields, renamings
+from pyraft_fast.machines._versions.schema import OPTIONAL, record_fields
 
 DEFINITIONS_SHOWN: Final = 10
 
@@ -160,14 +161,14 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
     its data. They are deleted only if the class also names it in `drops`.
 
     `entry.removed` has the paths that earlier releases have removed, and whose data remain.
-    `release.dropped` has the paths inside values that `drops` names. `release.evolution` compares
+    `release.dropped` has the paths inside values that `drops` names. `evolution_of` compares
     one field's types. It lists the paths that are `removed` now, and has `notes` on new kinds of
     values that the old class cannot read.
     """
     entry, release, name = lineage.entry, lineage.newest, lineage.name
     # The fields to compare. There are none if the version number changes.
     fields = entry.schema if entry.version == release.version else ()
-    found = [release.evolution(field, entry) for field in fields]
+    found = [evolution_of(release, field, entry) for field in fields]
     removed = [path for one in found for path in one.removed]
 
     # A new version is not compared field by field, but its `drops` delete data all the same.
@@ -199,7 +200,7 @@ def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
         for field, old in entry.labels.items()
         # Labels map the names of enum members and attributes to what is stored for them, as in
         # {"PAID": "2"}. We do not compare them for a field that a new version converts.
-        if field not in release.shape.steps or fields
+        if field not in release.shape.converters or fields
         for renaming in renamings(old, release.labels.get(field, {}))
     ]
 
@@ -237,11 +238,11 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
     for field, form in release.shape.value_forms.items():
         # `view` is the field's store. It has a table's items under *names* that encode their keys,
         # and any other field under its own name. `raw` returns a value without decoding it.
-        view, problems = release.part_of(field), []
+        view, problems = release.view_of(field), []
         names = [*dict.keys(view.data)] if field in release.tables else [field]
         for name in () if form.is_simple else names:  # simple values are stored as they are
             try:
-                if (stored := view.raw(name)) is not None:
+                if (stored := view.committed_value(name)) is not None:
                     value = form.fetch(stored, notes := noting())
 
                     # `fetch` records in `notes` whether it had to supply a default. If so, filling
@@ -256,7 +257,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
         # Decimals 10.5 and 10.50. Such keys share one canonical name.
         if field in release.tables and (table := release.tables[field]).spellings is not None:
             with suppress(TypeError, ValueError):  # an old key may be invalid now, like NaN
-                keys = Counter(table.names.canonical(table.key_of(name)) for name in names)
+                keys = Counter(table.key_form.canonical(table.key_of(name)) for name in names)
                 problems += [f"{key:.100}: several keys equal it" for key in keys if keys[key] > 1]
 
         if problems:
@@ -274,7 +275,7 @@ def _duplicates(lineage: Lineage) -> Iterator[str]:
         transaction.begin(name, True, False)
         try:
             # Each pair has two items with the same indexed value.
-            pairs = [*vars(machine)[name]._order.duplicates()]
+            pairs = [*vars(machine)[name]._binding.duplicates()]
         finally:
             transaction.end()
         if pairs:
@@ -346,7 +347,7 @@ def _migration(lineage: Lineage) -> Iterator[str]:
     """Describe the migration that a machine is about to complete, one line for each step."""
     new, old = lineage.next or lineage.newest, lineage.releases.get(lineage.version)
     yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
-    for name, step in new.shape.steps.items():
+    for name, step in new.shape.converters.items():
         target = f" to {name}, and leaves it empty" if name != step.source else ""
         yield f"  converts {step.source}{target}"
     for name in new.shape.drops:

@@ -12,10 +12,20 @@ A program declares replicated state and commands as an ordinary class:
 
 The modules, in the order in which to read them:
 
-    machine      `Machine` and its decorators, which only record what the program says
-    shape        checks a class, and describes its fields and commands as a `Shape`
-    timers       writes that a machine schedules for later
-    savepoints   calls from one machine to another, which can be undone by themselves
+    machine, converts    the base class and the decorators, which record what the program says
+    shape, method        the description of a class and of each command. It is put together by:
+      state_fields         how each field is stored
+      commands             the parameters and the answer of each command
+      compatibility        the versions whose callers a command serves
+      field_migrations     the converters
+      type_hints           reads the annotations for those
+      mistakes             refuses or warns about code that would lose data
+    timers               writes that a machine schedules for later. They are implemented by:
+      timer_table          stores and runs them
+      timer_calls          their arguments
+      timer_reports        lists and counts for operators
+    other_machines       calls from one machine to another
+      savepoints           undoes such a call
 
 A class is inspected once in each process, by the first thread that uses it. A mistake in it should
 raise ConfigError then, and not in some later command. Timers and savepoints work inside a running
@@ -27,7 +37,6 @@ are stored when the command returns, and dropped if it raises.
 
 These words recur:
 
-- `kind` is a machine's class.
 - A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
 - A command's *words* are its name and its arguments as plain data.
 - A *record* is a class with named fields, such as a dataclass. Its data may have *unknown* fields,
@@ -40,6 +49,5 @@ These words recur:
   `keep` encodes a value for the state, and its `plain` turns an argument into *plain data*: lists,
   dicts and scalars. Its `codec` does that work, and its `traits` are facts about the type.
 - `Stored(name="old")` in an annotation lets a renamed field keep the name under which it is stored.
-- A parameter's `read` turns a word into a value. If the type needs validation, the parameter also
-  has an *intake*, whose `accept` does both.
+- A *fingerprint* is a checksum of a function's or class's source, or 0 if that is not available.
 """

@@ -23,7 +23,6 @@ from __future__ import annotations
 import inspect
 import random
 import re
-import sys
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from copy import deepcopy
 from datetime import datetime, timedelta, timezone
@@ -40,14 +39,14 @@ from typing import (
     TypeVar,
     overload,
 )
-from weakref import WeakSet
 
 from pyraft_fast._base.limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._classes.converts import converts as converts
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute
+from pyraft_fast.machines._state.fields import Field, StoredFields
 from pyraft_fast.machines._state.owner import DeclaredParts
-from pyraft_fast.machines._state.tables import Field, StoredFields
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.table import Table
 
@@ -107,8 +106,6 @@ class Command(Generic[M, P, R]):
 
     `@write` and `@read` put this descriptor in the method's place, with their options. Through
     `self`, it is an ordinary method that runs as part of the current command.
-
-    `write` explains the options.
     """
 
     def __init__(
@@ -252,57 +249,6 @@ def read(
     return command if method is None else command(method)
 
 
-class Converter:
-    """A function that turns one stored value of the previous version into one of this version."""
-
-    # The converters that have not become an attribute of any class. They would never run, and
-    # their data would stay unconverted, so the plan of a migration looks for them.
-    unclaimed: ClassVar[WeakSet[Converter]] = WeakSet()
-
-    def __init__(self, field: str, source: str, function: Callable[..., Any]) -> None:
-        # `__func__` is the function inside a `staticmethod`.
-        if isinstance(getattr(function, "__func__", function), Converter):
-            raise ConfigError(f"the converter for {field} has two @converts: write one per field")
-        self.field = field
-        self.source = source
-        self.function: Callable[..., Any] = getattr(function, "__func__", function)
-
-        # If the class body has an earlier converter with this name, we are about to replace it.
-        # Keep it alive, so that it stays in the weak set and is reported. Frame 1 is the class
-        # body, because the `partial` that `converts` returns adds no frame.
-        name = getattr(self.function, "__name__", "")
-        hidden = sys._getframe(1).f_locals.get(name)
-        self._hidden = hidden if isinstance(hidden, Converter) else None
-        self.unclaimed.add(self)
-
-    def __set_name__(self, owner: type, name: str) -> None:
-        self.unclaimed.discard(self)
-
-
-def unclaimed_fields(kind: type) -> set[str]:
-    """Return the fields for which a machine's module has a converter that would never run.
-
-    It may stand outside the class, or be hidden by a decorator or by a method of the same name.
-    """
-    functions = [(one.field, one.function) for one in Converter.unclaimed]
-    return {
-        field
-        for field, function in functions
-        if inspect.isfunction(function)
-        and function.__module__ == kind.__module__
-        and function.__qualname__.rpartition(".")[0] in ("", kind.__qualname__)
-    }
-
-
-def converts(field: str, source: str | None = None) -> Callable[[Callable[..., Any]], Converter]:
-    """Mark a static method that migrates the values of `field` one at a time.
-
-    It takes the old value, annotated with its old type, and returns the new one. `source` is the
-    name that the field had in the previous version, if it was renamed.
-    """
-    return partial(Converter, field, source or field)
-
-
 class Machine:
     """Base of typed state machines.
 
@@ -429,7 +375,7 @@ class Machine:
         # is raised again when the method returns. In a call through `other`, the note concerns only
         # that call. Its savepoint undoes it, so the calling machine may catch the wait and go on.
         if self._work.savepoint is None:
-            self._work.waited = nothing
+            self._work.pending_exception = nothing
         else:
             self._work.savepoint.wait = nothing
         raise nothing

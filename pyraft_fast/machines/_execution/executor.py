@@ -8,16 +8,9 @@ Once a result is committed, `store` writes it through the store's *view*, which 
 indexes and the change feed. That needs none of the program's code, not even the machine's class. So
 a node with an older program can still apply the log.
 
-A call's changes are a list with one `StoreChange` for each store. That has these attributes:
-
-    items        the new stored values by name, with None for a deleted item
-    deadlines    the new times at which items expire
-    removed      the names that the call has deleted, even if it has set them again afterwards
-    is_cleared   all earlier items are to be deleted first. Only a change from the log has this
-
-A *delta* is the shortened form in which the log carries such a change. A `Result` has a call's
-answer and deltas, or its error, or its request to wait. It comes out of the log as a
-`LoggedResult`.
+A call's changes are a list with one `StoreChange` for each store, which the log carries as a
+shorter *delta*. A `Result` has a call's answer and deltas, or its error, or its request to wait. It
+comes out of the log as a `LoggedResult`.
 
 Besides writes, the pipeline runs one command of our own, COMPUTED_STEP. That is the *switch*, the
 step of a migration that puts a machine's next version in charge.
@@ -31,7 +24,6 @@ from functools import partial
 from threading import get_ident
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.blocking import Wait, anything
 from pyraft_fast._commands.state.agreement import unpinned
@@ -39,11 +31,9 @@ from pyraft_fast._commands.state.computed import Executor, Interrupted, MakeFail
 from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._commands.state.results import (
-    Delta,
     LoggedResult,
     Result,
     StoreChange,
-    Stored,
     answer_result,
     error_result,
     is_small,
@@ -53,17 +43,16 @@ from pyraft_fast._commands.state.results import (
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._commands.words import Words
-from pyraft_fast._native._ahead import warm_names
-from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.machines._execution.deltas import short_delta, store_delta
 from pyraft_fast.machines._execution.interfaces import SwitchSteps
-from pyraft_fast.machines._execution.patches import apply_patch, make_patch
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.in_flight import CallChanges, InFlight
-from pyraft_fast.machines._state.overlay import Overlay
-from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.machines._state.store_view import StoreView
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import as_data
@@ -216,7 +205,7 @@ class MachineExecutor(Executor):
                 # replaces. Its changes are therefore logged in full, without patches.
                 deltas.append(make_delta(change, change.items, list(change.removed)))
             else:
-                deltas.append(_short_delta(transaction.overlay_of(change.store_name), change))
+                deltas.append(short_delta(transaction.overlay_of(change.store_name), change))
         return answer_result(answer, changes, deltas)
 
     def capture(self, write: Callable[[], object]) -> CallChanges:
@@ -301,57 +290,18 @@ class MachineExecutor(Executor):
             if view is None:
                 self._store_without_class(change)
             else:
-                self._store_through(view, change)
+                store_delta(view, change)
 
     def _store_without_class(self, change: StoreChange) -> None:
         """Store a change for which this program has no view, through a temporary one."""
         store_name = change.store_name
-        self._store_through(StoreView(store_name, self._transaction), change)
+        store_delta(EncodedStore(store_name, self._transaction), change)
         if store_name.endswith(SPARE):
             # A migration keeps a table's converted values in a spare store, which has no view. A
             # value there hides the one in the table, so a write to the item also deletes it. That
             # changes the visible value, and the table's indexes have to look at it again.
-            for derived in self._transaction.views.get(store_name.removesuffix(SPARE), ()):
+            for derived in self._transaction.derived_views.get(store_name.removesuffix(SPARE), ()):
                 derived.update(change.items)
-
-    def _store_through(self, view: StoreView, change: StoreChange) -> None:
-        """Load a change into a view, as if a call had just made it there, and store it.
-
-        We fill the view's pending `changes`, `removed` and `deadlines`. `view.take` then writes
-        them to the store, and tells the indexes, the feed and blocked callers. `view.forget`
-        empties them again, so that the next command starts clean.
-        """
-        databases = self._transaction.databases
-        try:
-            if change.is_cleared:  # the call has removed all earlier items
-                view.take_cleared(change.items)
-            elif change.removed:
-                view.removed.update(change.removed)
-            if len(change.items) > 2:
-                warm_names(view.data, change.items)  # only prefetches memory, for speed
-            for name, stored in change.items.items():
-                # A stored value is a scalar or msgpack bytes, so a list can only be a patch.
-                is_patch = type(stored) is list
-                if is_patch:
-                    stored = apply_patch(get_untracked(view.data, name), stored)
-                view.changes[name] = stored
-            if change.deadlines:
-                view.deadlines.update(change.deadlines)
-
-            # Each store has its own copy of the log's time, which `enter` updates before it returns
-            # the store. The time matters only for deadlines, new or stored (`ends`).
-            if change.deadlines or view.ends:
-                databases.enter(change.store_name)
-
-            # Nodes compare digests of some entries' changes, to detect that they have diverged.
-            # `databases.change` adds this change to the digest.
-            if databases.is_digesting:
-                take = getattr(view, "take")  # noqa: B009 - a cpdef method
-                databases.change(change.store_name, "machines", take)
-            else:
-                view.take(view.store)
-        finally:
-            view.forget()
 
     # Answering
 
@@ -404,16 +354,17 @@ class MachineExecutor(Executor):
 
         # After a change, the server calls `room` to learn whether to wake a caller. If this program
         # lacks the write, we cannot try it first, so `anything` wakes one at every change.
-        room = anything if find is None else partial(self._room, find, words)
+        room = anything if find is None else partial(self._callers_to_wake, find, words)
 
         # A write may consume the item that it has waited for, so waking all callers for one new job
-        # would make all but one block again. The True below has callers with the same `share` woken
+        # would make all but one block again. So callers with the same `share` are woken
         # one at a time. By default, those are the ones that sent the same words. A method can group
         # other competing calls by passing a common name, the `line`, to `Machine.wait`.
+        wakes_singly = True
         share = wait.line or str(words)
-        return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), True, room, share)
+        return Wait(wait.keys, wait.seconds, as_data(wait.otherwise), wakes_singly, room, share)
 
-    def _room(self, find: FindRun, words: list[Any], key: object, value: object) -> int:
+    def _callers_to_wake(self, find: FindRun, words: list[Any], key: object, value: object) -> int:
         """The number of blocked callers to wake: 1 if the write would now finish or fail.
 
         The server passes the changed `key` and its `value`, but the dry run needs neither.
@@ -439,56 +390,3 @@ def _check_sendable(name: str, answer: object) -> None:
         why = reply.decode(errors="replace").rpartition("cannot be sent: ")[2].strip()
         name = unpinned(name.lower())
         raise CommandError(f"{name} was undone, because its answer cannot be sent: {why}")
-
-
-def _short_delta(overlay: Overlay, change: StoreChange) -> Delta:
-    """One store's changes as they go into the log. `overlay` shows the store before them."""
-    # After `self.orders.clear()`, the log should not have to name each of a million items.
-    if len(change.removed) >= thresholds.cleared_items_min and _removes_all(overlay, change):
-        kept = {name: stored for name, stored in change.items.items() if stored is not None}
-        return make_delta(change, kept, None)  # None means "clear the store first"
-    return make_delta(change, _with_patches(overlay, change.items), _moved_names(overlay, change))
-
-
-def _removes_all(overlay: Overlay, change: StoreChange) -> bool:
-    """Whether a change removes every item that the store had."""
-    if overlay.count() > len(change.removed):
-        return False
-    overlay.walk()  # the result now depends on all items, and holds only until one expires
-    return all(map(change.removed.__contains__, overlay.names(False)))
-
-
-def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Stored]:
-    """The items, with a *patch*, the difference from the old value, in place of each long one."""
-    patched = items
-    for name, stored in items.items():
-        is_patchable = type(stored) is bytes or type(stored) is str
-        if is_patchable and len(stored) >= thresholds.patched_item_bytes_min:
-            old = overlay.find(name)
-            if type(old) is type(stored):
-                if patched is items:
-                    patched = dict(items)
-                patched[name] = make_patch(old, stored)
-    return patched
-
-
-def _moved_names(overlay: Overlay, change: StoreChange) -> list[str]:
-    """The items that were gone and are set again, which puts them at the end of their table.
-
-    A table keeps the order of insertion, as a dict does. The log lists these names as removed, so
-    that every node deletes them before it sets them. Items that stay deleted need no listing, since
-    their value is None.
-    """
-    moved = []
-    if change.removed:
-        for name in change.removed:
-            if change.items.get(name) is not None:
-                moved.append(name)
-    # Items may have deadlines in flight (`is_timed`) or in the store (`ends`).
-    if overlay.is_timed or overlay.ends:
-        # An expired item may still be in the store. Setting it creates a new item, which must not
-        # inherit the old one's position.
-        for name in change.items:
-            if overlay.deadline_of(name) is not None and not overlay.has(name):
-                moved.append(name)
-    return moved

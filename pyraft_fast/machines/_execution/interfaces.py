@@ -44,9 +44,16 @@ class SwitchSteps(Protocol):
     """The `Registry`, which switches a machine to its next version."""
 
     def compute_switch(self, words: list[Any]) -> dict[str, Any]:
-        """Run the program's part of a switch, on one node."""
+        """Run the class's converters and `migrate` as a write, on one node.
+
+        Returns the converted items by store, which the log carries as that write's answer.
+        """
 
     def finish_switch(
         self, words: list[Any], values: Any, store_changes: Callable[[], object]
     ) -> None:
-        """Apply a switch on every node, with the `values` that `compute_switch` has returned."""
+        """Apply a switch on every node, with the `values` that `compute_switch` has returned.
+
+        `values` is None if that has raised. `store_changes` stores the changes of that write, and
+        the switch chooses the moment to call it.
+        """

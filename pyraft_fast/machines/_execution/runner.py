@@ -1,18 +1,14 @@
 """Runs one call to a machine: a write, a read, or a dry run that shows if a write changes anything.
 
-`VersionSwitch` picks the `CommandRun` for the version of the stored state. That parses the
-arguments, calls the method, encodes the answer, and only then commits the changes. An exception at
-any earlier point leaves the state untouched. On the leader, committing only adds the changes to
-`transaction.captured`, for the log.
+A `CommandRun` parses the arguments, calls the method, encodes the answer, and only then commits the
+changes. An exception at any earlier point leaves the state untouched.
 
 A method should behave alike in whichever thread it runs. So it gets fresh context variables and
 decimal settings, and does not see the thread's event loop. If it fails for lack of that loop, it is
 run again with the loop, and we log a warning.
 
-`_command` builds these objects. The executor calls `VersionSwitch.find` and then
-`CommandRun.write`, and a read's handler calls `VersionSwitch.read`. A write, a read and a dry run
-all take the same steps inside their transaction: `enter` checks the version, `call` runs the
-method, and `answer` turns its result into plain data.
+A write, a read and a dry run all take the same steps inside their transaction: `check_version`,
+`call`, and `answer`, which turns the method's result into plain data.
 
 `source_of(words)` tells where a call has come from. It is PROGRAM for a call from this process, and
 None for words that carry no source. `rules.computes_writes` is false only while an old log is
@@ -25,27 +21,24 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from decimal import setcontext
-from itertools import chain, repeat
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
 from pyraft_fast._commands.running_loop import set_loop
 from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.copies import Unshared, copied
 from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.asyncio_internals import loop_or_none
-from pyraft_fast.errors import CommandError, InvariantError, TryAgain
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
-from pyraft_fast.machines._execution.interfaces import Versions
+from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
 from pyraft_fast.machines._execution.orm import close_broken_connections
 from pyraft_fast.machines._state.attributes import MISSING, bindings_of, refuse_rebound
-from pyraft_fast.machines._state.rules import MachineRules
-from pyraft_fast.machines._state.tables import Field
+from pyraft_fast.machines._state.fields import Field
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._answers import PackedAnswer
@@ -57,36 +50,6 @@ new_context: Final = Context().copy  # an empty one, in a quarter of the constru
 
 # Parses an argument, given its word and whether a Python caller has sent it.
 ArgumentReader: TypeAlias = Callable[[Any, bool], object]
-
-
-class MissingDefaultCheck:
-    """Finds record arguments that lack a field with a generated default, such as a `uuid4()`.
-
-    The caller's node fills those in before a write is logged. One can still be missing if a
-    migration has added the field since. `forms` are the parameters' types, and `more` is that of
-    `*args`.
-    """
-
-    def __init__(self, forms: Sequence[ValueType], more: ValueType | None) -> None:
-        self.forms = list(forms)
-        self.more = more
-
-    def finds(self, words: Words) -> bool:
-        """Whether a command has such an argument."""
-        count = len(self.forms)
-        for at in range(1, len(words)):
-            form = self.forms[at - 1] if at <= count else self.more
-            if form is not None and form.lacks_generated(words[at]):
-                return True
-        return False
-
-    def refuse(self, name: str, words: Words, rules: MachineRules) -> None:
-        """Raise TryAgain for such a command, since each node would make up another value."""
-        if not self.finds(words):
-            return
-        arguments = zip(chain(self.forms, repeat(self.more)), words[1:], strict=False)
-        if rules.refuses_gaps(arguments):  # always, except at some levels of old logs
-            raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
 
 
 class CommandRun:
@@ -105,7 +68,8 @@ class CommandRun:
       catalog has no version yet, it assigns the class's version to a hidden field of the machine,
       as part of the running command. It returns whether it has done so.
 
-    `_command` sets `own_name` and `screen` afterwards, and the executor sets `is_tentative`.
+    `make_run` sets `pinned_name` and `default_check` afterwards, and the executor sets
+    `is_tentative`.
     """
 
     def __init__(
@@ -131,10 +95,11 @@ class CommandRun:
         # is a tuple of the owner, its `__dict__`, the name and the expected value.
         self.bindings = bindings_of(machine)
         # A read checks only the descriptors of the single values in the class.
-        self.fields = []
-        for owner, space, attribute, value in self.bindings:
-            if type(value) is Field:
-                self.fields.append((owner, space, attribute, value))
+        self.field_bindings = [
+            (owner, namespace, attribute, value)
+            for owner, namespace, attribute, value in self.bindings
+            if type(value) is Field
+        ]
 
         self.name = name
         self.function = function
@@ -147,7 +112,7 @@ class CommandRun:
         # The pinned name that this program's own callers send, such as "orders.get@2". A read by
         # that name may answer with objects or their msgpack, which is faster than plain data. It is
         # None for earlier versions, whose classes those callers do not use.
-        self.own_name: str | None = None
+        self.pinned_name: str | None = None
         self.wait = wait
         self.may_wait = may_wait
 
@@ -158,10 +123,10 @@ class CommandRun:
         self.admitted_entry: object = None
         self.admitted_name: str | None = None
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
-        self.count = len(self.readers)
+        self.parameter_count = len(self.readers)
 
         # Refuses a write whose arguments lack a generated default that this version has added.
-        self.screen: MissingDefaultCheck | None = None
+        self.default_check: MissingDefaultCheck | None = None
 
         # Set while the leader runs a write that it will leave to a node with a newer program if it
         # meets unknown fields. Its changes must not be committed in that case.
@@ -172,7 +137,7 @@ class CommandRun:
         # Whether the method has asked for the event loop before.
         self._needs_loop = False
 
-    def enter(self, name: str) -> bool:
+    def check_version(self, name: str) -> bool:
         """Call `admit`, unless its last verdict still holds.
 
         Each change of the catalog entry stores a new object, so comparing identities is enough.
@@ -195,10 +160,10 @@ class CommandRun:
         # The rule says whether a True in `bool | int` is sent as a boolean, rather than as 1.
         return self.form.reply(value, self.is_typed, self.transaction.rules.tells_true_in_unions)
 
-    def value(self, words: Words, at: int) -> Any:
+    def argument(self, words: Words, at: int) -> Any:
         """Parse the argument at position `at`. Raises CommandError."""
         word = words[at]
-        if at > self.count:
+        if at > self.parameter_count:
             if self.more is None:
                 raise arity_error(self.name)
             return self.more(word, self.is_typed)
@@ -209,18 +174,18 @@ class CommandRun:
     def call(self, words: Words) -> Any:
         """Call the method, in a context that is the same in every thread."""
         # A computed write runs on one node only, so it may make up an argument's generated default
-        # itself. Reads have no `screen`.
-        if self.screen is not None and self.transaction.captured is None:
-            self.screen.refuse(self.name, words, self.transaction.rules)
+        # itself. Reads have no `default_check`.
+        if self.default_check is not None and self.transaction.captured is None:
+            self.default_check.refuse(self.name, words, self.transaction.rules)
 
-        # `loop` is the event loop that this thread sees now, and `shown` is the one that the method
-        # is to see. During a batch, the executor has already moved the thread's loop to
+        # `loop` is the event loop that this thread sees now, and `method_loop` is the one that the
+        # method is to see. During a batch, the executor has already moved the thread's loop to
         # `running_loop.hidden`. `running_loop.with_loop` would do the same, but more slowly.
         loop = loop_or_none()
-        shown = (loop or running_loop.hidden.loop) if self._needs_loop else None
+        method_loop = (loop or running_loop.hidden.loop) if self._needs_loop else None
         try:
-            if shown is not loop:
-                set_loop(shown)
+            if method_loop is not loop:
+                set_loop(method_loop)
             value = new_context().run(self._call_in_context, words)
         except BaseException:
             close_broken_connections()
@@ -232,20 +197,20 @@ class CommandRun:
                     self._check_bindings(self.bindings)
             raise
         finally:
-            if shown is not loop:
+            if method_loop is not loop:
                 set_loop(loop)
 
         # A computed write and a dry run check the bindings later, after `settle`. A write that
         # every node runs is not checked if it returns.
         if not self.transaction.is_write:
-            self._check_bindings(self.fields)
+            self._check_bindings(self.field_bindings)
 
         # The method may have caught the exception that was to make it wait or try again, so the
-        # transaction keeps that in `waited`. We raise a TryAgain again in any command, since even
-        # a read could have taken an unreadable item for a missing one.
-        waited = self.transaction.waited
-        if waited is not None and (type(waited) is TryAgain or self.transaction.enforces_waits()):
-            raise waited
+        # transaction keeps that in `pending_exception`. We raise a TryAgain again in any command,
+        # since even a read could have taken an unreadable item for a missing one.
+        pending = self.transaction.pending_exception
+        if pending is not None and (type(pending) is TryAgain or self.transaction.enforces_waits()):
+            raise pending
         return value
 
     def _call(self, words: Words) -> Any:
@@ -256,14 +221,17 @@ class CommandRun:
             enter_trace(traceparent)
         total = len(words)
         if total == 2:
-            return self.function(self.machine, self.value(words, 1))
+            return self.function(self.machine, self.argument(words, 1))
         if total == 3:
-            return self.function(self.machine, self.value(words, 1), self.value(words, 2))
+            return self.function(self.machine, self.argument(words, 1), self.argument(words, 2))
         if total == 4:
             return self.function(
-                self.machine, self.value(words, 1), self.value(words, 2), self.value(words, 3)
+                self.machine,
+                self.argument(words, 1),
+                self.argument(words, 2),
+                self.argument(words, 3),
             )
-        return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
+        return self.function(self.machine, *[self.argument(words, at) for at in range(1, total)])
 
     def write(self, node: object, words: Words) -> Any:
         """Run the command as a write: its changes are committed if it returns.
@@ -274,13 +242,14 @@ class CommandRun:
         transaction = self.transaction
         transaction.begin(self.name, True, self.may_wait)
         try:
-            self.enter(words[0])
+            self.check_version(words[0])
             value = self.call(words)
             # The answer is encoded first, so that a write changes nothing if that fails. A string
             # or None is plain data already.
             if not (type(value) is str or value is None):
-                # `_packed` gives None if it cannot be used, and `answer` then makes plain data.
-                value = self._packed(value) or self.answer(value)
+                # `_packed_answer` gives None if it cannot be used, and `answer` then makes plain
+                # data.
+                value = self._packed_answer(value) or self.answer(value)
 
             has_changes = transaction.settle()  # encodes the fetched values, to find changes
             if transaction.captured is not None:
@@ -304,7 +273,7 @@ class CommandRun:
         # We get here only if the method has just been granted the event loop.
         return self.write(node, words)
 
-    def _packed(self, value: Any) -> PackedAnswer | None:
+    def _packed_answer(self, value: Any) -> PackedAnswer | None:
         """The bytes of an answer that goes into the log, if its type can make them directly."""
         if self.form is None or not self.is_typed or self.transaction.captured is None:
             return None
@@ -316,8 +285,8 @@ class CommandRun:
         If one of `bindings` has changed, we restore all those of the machine. A class attribute
         without an annotation may be meant as a local counter, so it only gets a warning.
         """
-        for _, space, name, value in bindings:
-            if (space[name] if name in space else MISSING) is not value:  # noqa: SIM401  # faster
+        for _, namespace, name, value in bindings:
+            if (namespace[name] if name in namespace else MISSING) is not value:  # noqa: SIM401  # faster
                 refuse_rebound(self.bindings, self.name)
                 break
 
@@ -330,7 +299,7 @@ class CommandRun:
         transaction = self.transaction
         transaction.begin(self.name, True, self.may_wait)
         try:
-            self.enter(words[0])
+            self.check_version(words[0])
             # For a computed write the executor does this, but a dry run does not pass through it.
             transaction.tracker.begin_machine_write(copied)
             try:
@@ -358,13 +327,13 @@ class CommandRun:
         # change is never committed.
         transaction.begin(self.name, True, self.may_wait)
         try:
-            self.enter(words[0])
+            self.check_version(words[0])
             transaction.is_write = False
             source = source_of(words)
 
             # A caller with our own classes can take a shortcut. In this process (PROGRAM), it gets
             # the objects themselves, and elsewhere their msgpack. All others get plain data.
-            if source is not None and self.form is not None and words[0] == self.own_name:
+            if source is not None and self.form is not None and words[0] == self.pinned_name:
                 if source is PROGRAM:
                     return self._hand_over(self.form, [self.call(words)])
                 value = self.call(words)
@@ -414,96 +383,3 @@ class CommandRun:
             if is_unshared(holder, form.classes):
                 return Unshared(holder[0])  # tells the node that it need not copy it
         return form.copy(holder[0])
-
-
-class VersionSwitch:
-    """Passes each call of a command to the `CommandRun` of the machine's active version.
-
-    During an upgrade, a program has classes for several versions of a machine. The replicated
-    *catalog* says which of them matches the stored state. `arguments_min` has the number of
-    arguments that each version needs. `check_count(version, words)` raises TryAgain if a call has
-    too many arguments for `version` but not for the newest one, since it will work after the
-    migration.
-    """
-
-    def __init__(
-        self,
-        name: str,
-        lineage: Versions,
-        executor: Executor,
-        runs: dict[int, CommandRun],
-        arguments_min: dict[int, int],
-        check_count: Callable[[int, Words], None],
-    ) -> None:
-        self._name = name
-        self._lineage = lineage
-        self._executor = executor
-        self._runs = runs
-        self._arguments_min_by_version = arguments_min
-        self._check_count = check_count
-        self._newest_version = max(runs)
-        self._transaction: MachineTransaction = lineage.transaction
-        self._catalog = self._transaction.databases.enter(MACHINES).data
-        self._machine_name = lineage.name
-        self._active = 0  # the version in charge
-        self._active_entry: object = None  # the catalog entry that states it, if any does
-        self._run: CommandRun | None = None  # None if that version lacks the command
-        self._arguments_min = 0
-
-    def find(self, words: Words) -> CommandRun:
-        """The run of the version that is in charge. Raises if this node cannot run the call."""
-        entry = get_untracked(self._catalog, self._machine_name)
-        if entry is None or entry is not self._active_entry:
-            self._follow_catalog(entry)
-        # `conflict` says why this program cannot use the stored state. `refusal` may still return
-        # None, if the conflict concerns another version than the active one.
-        if self._run is None or self._lineage.conflict:
-            error = self._lineage.refusal(self._name)
-            if error is not None:
-                raise error
-
-        # `words` includes the name, hence `<=`. A pinned call may be short because it is meant for
-        # another version, which `admit` reports with a better error.
-        if len(words) <= self._arguments_min and "@" not in words[0]:
-            raise arity_error(self._name)
-        if self._active < self._newest_version:
-            self._check_count(self._active, words)
-        if self._run is None:
-            raise InvariantError(f"the lineage admits {self._name}, which its version lacks")
-        return self._run
-
-    def _follow_catalog(self, entry: object) -> None:
-        """Look up the active version, and remember it until the catalog entry changes."""
-        active = self._active = self._lineage.active
-        self._run = self._runs.get(active)
-        self._arguments_min = self._arguments_min_by_version.get(active, 0)
-        # An entry without a version does not decide which one is active, so it cannot be cached.
-        self._active_entry = entry if self._lineage.entry.version else None
-
-    def read(self, words: Words) -> Any:
-        """Run a read under its time limit, and guard a remote caller's against crashes too."""
-        run = self.find(words)
-
-        # A direct read runs in its caller's thread. If a command is open there already, a signal
-        # handler must have interrupted it.
-        if self._transaction.is_open and self._transaction.in_direct_read():
-            return self._read_in_between(run, words)
-        if source_of(words) is PROGRAM:
-            return self._executor.guard.run_local_read(run, words)
-        return self._executor.guard.run_remote_read(run, words)
-
-    def _read_in_between(self, run: CommandRun, words: Words) -> Any:
-        """Run a signal handler's read, and let the read that it has interrupted go on.
-
-        Both use the node's one transaction, which the inner read renames and closes. So we open it
-        again afterwards. No change can be lost, since the outer command is a read too.
-        """
-        transaction = self._transaction
-        command = transaction.command
-        is_write = transaction.is_write
-        try:
-            return run.read(words)
-        finally:
-            transaction.command = command
-            transaction.is_write = is_write
-            transaction.is_open = True

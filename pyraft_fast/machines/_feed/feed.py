@@ -21,10 +21,12 @@ from pyraft_fast._base.limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._feed.frozen import FrozenItems
-from pyraft_fast.machines._state.tables import StoredDict, StoredFields
-from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.machines._state.fields import StoredFields
+from pyraft_fast.machines._state.store_view import StoreView
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import MachineTransaction
 
 
 class Position(NamedTuple):
@@ -116,9 +118,9 @@ class Feed:
 
         self.next = 0  # number of the next change
         self._first = 0  # number of the oldest buffered change
-        self._records: dict[int, BufferedChange] = {}
+        self._buffer: dict[int, BufferedChange] = {}
         self._bytes = 0
-        self._missing = NEVER  # entry and place of the newest change that may be missing
+        self._newest_missing = NEVER  # entry and place of the newest change that may be missing
         self._entry = self._place = 0  # position of the newest change
 
         self._waiting: dict[Future, None] = {}
@@ -155,23 +157,23 @@ class Feed:
         if entry != self._entry:
             self._entry, self._place = entry, 0
         self._place += 1
-        self._records[self.next] = BufferedChange(entry, self._place, view, name, stored)
+        self._buffer[self.next] = BufferedChange(entry, self._place, view, name, stored)
         self._bytes += _size(stored)
         self.next += 1
 
-        while len(self._records) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
+        while len(self._buffer) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
             if self._readers and self._is_oldest_needed():
                 break
-            oldest = self._records[self._first]
+            oldest = self._buffer[self._first]
             # Mark the gap before making it, since a reader may call `find` at any moment.
-            self._missing = oldest.entry, oldest.place
-            del self._records[self._first]
+            self._newest_missing = oldest.entry, oldest.place
+            del self._buffer[self._first]
             self._first += 1
             self._bytes -= _size(oldest.stored)
 
     def _is_oldest_needed(self) -> bool:
         """Whether a reader has yet to read the oldest change, and has room in its backlog."""
-        size = self._bytes + CHANGE_BYTES * len(self._records)
+        size = self._bytes + CHANGE_BYTES * len(self._buffer)
         for weak in list(self._readers):  # other threads add to it
             reader = weak()
             # A reader that still waits for the whole state has no number, and may need any change.
@@ -205,13 +207,13 @@ class Feed:
 
         A snapshot or a migration, for example, changes the data without reporting each item.
         """
-        self._records.clear()
+        self._buffer.clear()
         self._frozen.clear()
         self._bytes = 0
         self.next += 1  # skip a number, so that every reader finds a gap
         self._first = self.next
         # Place 0 of the next entry comes after all changes so far, so nobody can resume from those.
-        self._missing = self._store.version + 1, 0
+        self._newest_missing = self._store.version + 1, 0
 
         self.has_ended = False
         if self.listener is not None:
@@ -223,19 +225,19 @@ class Feed:
 
         This starts the buffering, so call it between two log entries.
         """
-        self._switch_on()
-        return self._missing, list(self._records.values())
+        self._start_buffering()
+        return self._newest_missing, list(self._buffer.values())
 
-    def restore(self, missing: tuple[int, int], records: list[BufferedChange]) -> None:
+    def restore(self, missing: tuple[int, int], changes: list[BufferedChange]) -> None:
         """Continue from the `history` of another process's feed."""
         self.keep()
         self.replaced()
-        for record in records:
-            self._records[self.next] = record
-            self._bytes += _size(record.stored)
+        for change in changes:
+            self._buffer[self.next] = change
+            self._bytes += _size(change.stored)
             self.next += 1
-        self._entry, self._place = records[-1][:2] if records else (0, 0)
-        self._missing = missing
+        self._entry, self._place = changes[-1][:2] if changes else (0, 0)
+        self._newest_missing = missing
 
     def end(self) -> None:
         """The node has stopped. Readers get the remaining changes and then finish."""
@@ -253,7 +255,7 @@ class Feed:
 
         It takes about 40 ms for a million items. Readers share the copy until an item changes.
         """
-        self._switch_on()
+        self._start_buffering()
         whole = StateCopy(self._store.version, self.next)
         fields = machine._fields
         tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
@@ -263,7 +265,7 @@ class Feed:
             # are never committed, so a copy of the stores would show the unmigrated state. We
             # therefore fetch the values through the machine. `before` is None for a field with
             # neither a value nor a default.
-            names = [name for name in fields.forms if fields.before(name) is not None]
+            names = [name for name in fields.forms if fields.stored_or_default(name) is not None]
             attributes = [field_of(fields, name) for name in names if name != VERSION]
             whole.values = {name: getattr(machine, name) for name in attributes}
             whole.values.update((field_of(view, ""), view.copy()) for view in tables)
@@ -271,7 +273,7 @@ class Feed:
             whole.parts = [self._freeze(view) for view in (fields, *tables)]
         return whole
 
-    def _switch_on(self) -> None:
+    def _start_buffering(self) -> None:
         """Start buffering if need be. Unlike `keep`, this marks earlier changes as missing."""
         if self._transaction.feed is None:  # safe, because we are between two entries
             self.keep()
@@ -296,20 +298,21 @@ class Feed:
         if self._transaction.feed is None or since.cluster != self.cluster():
             return None
 
-        # A binary search by hand, because the oldest records may vanish while it runs.
+        # A binary search by hand, because the oldest changes may vanish while it runs.
         low, high = self._first, self.next
         while low < high:
             middle = (low + high) // 2
-            record = self._records.get(middle)
-            if record is None or (record.entry, record.place) <= at:
+            change = self._buffer.get(middle)
+            if change is None or (change.entry, change.place) <= at:
                 low = middle + 1
             else:
                 high = middle
-        return None if at < self._missing else low  # checked last: more may just have been dropped
+        # We check this last, since more changes may just have been dropped.
+        return None if at < self._newest_missing else low
 
     def get(self, number: int) -> BufferedChange | None:
         """The change with this number, if it is buffered."""
-        return self._records.get(number)
+        return self._buffer.get(number)
 
     def wait(self, number: int) -> Future:
         """A future that completes when this change may exist. Cancel it with `leave`."""

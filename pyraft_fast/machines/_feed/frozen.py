@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from pyraft_fast._native._entry import Packed, unpacked
+from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._values.value_type import ValueType
 
 # One reader decodes at a time. More would be no faster, and would each compete with the serving

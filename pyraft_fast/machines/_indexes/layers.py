@@ -14,6 +14,7 @@ flight, and a layer with its own changes.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Final, Protocol
 
 from pyraft_fast._native._index import SortedEntries
@@ -21,6 +22,7 @@ from pyraft_fast._native._index import SortedEntries
 # This byte has two uses. In front of an entry, it marks one that has a None among its fields. As
 # the end of a range, `prefix + TOP` is greater than all entries with that prefix.
 TOP: Final = b"\xff"
+PAGE_ENTRIES: Final = 64  # `all_between` takes this many at a time
 RUN_ENTRIES_MIN: Final = 8  # a shorter run of hidden entries is filtered instead of skipped
 
 
@@ -48,6 +50,17 @@ def take(
     if has_none and (more := entries.between(TOP + first, TOP + end, reverse, limit)):
         return sorted(found + [entry[1:] for entry in more], reverse=reverse)[:limit]
     return found
+
+
+def all_between(
+    entries: EntrySet, first: bytes, end: bytes, reverse: bool = False, has_none: bool = False
+) -> Iterator[bytes]:
+    """Like `take`, but yield all entries of the range."""
+    while page := take(entries, first, end, reverse, PAGE_ENTRIES, has_none):
+        yield from page
+        if len(page) < PAGE_ENTRIES:
+            return
+        first, end = rest_of(first, end, reverse, page[-1])
 
 
 def rest_of(first: bytes, end: bytes, reverse: bool, last: bytes) -> tuple[bytes, bytes]:

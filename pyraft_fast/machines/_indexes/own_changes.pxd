@@ -7,7 +7,7 @@ from pyraft_fast.machines._state.tables cimport StoredDict
 
 cdef class OwnLayer(Layer):
     cdef public set removed
-    cdef public bint has_due
+    cdef public bint has_expired
     cdef public Py_ssize_t filtered, filtered_max
 
 
@@ -27,4 +27,4 @@ cdef class OwnChanges:
     cdef _put(self, index, OwnLayer layer, str name, list entries)
     cpdef hide_removed(self, index, OwnLayer layer, str name)
     @cython.locals(table=StoredDict)
-    cpdef hide_due(self, index, OwnLayer layer, Py_ssize_t filtered)
+    cpdef hide_expired(self, index, OwnLayer layer, Py_ssize_t filtered)

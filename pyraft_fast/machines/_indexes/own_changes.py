@@ -18,7 +18,8 @@ from pyraft_fast._native._watch import FieldWatch
 from pyraft_fast.machines._indexes.layers import EntrySet, Layer
 
 if TYPE_CHECKING:
-    from pyraft_fast.machines._indexes.indexer import Entries, Indexer
+    from pyraft_fast.machines._indexes.entries import Entries
+    from pyraft_fast.machines._indexes.indexer import Indexer
 
 HIDING_COST: Final = 4  # entries that a query can filter in the time that hiding an item takes
 
@@ -37,9 +38,9 @@ class OwnLayer(Layer):
     def __init__(self, below: EntrySet) -> None:
         Layer.__init__(self, below)
         self.removed: set[str] = set()  # the removed items that are not hidden yet
-        self.has_due = False  # expired items may not be hidden yet
+        self.has_expired = False  # expired items may not be hidden yet
         self.filtered = 0  # how many entries queries have looked at because of expired items
-        self.filtered_max = 0  # above this count, `hide_due` tries again
+        self.filtered_max = 0  # above this count, `hide_expired` tries again
 
 
 class OwnChanges:
@@ -56,9 +57,9 @@ class OwnChanges:
     def note_fetch(self, name: str, value: Any) -> None:
         """Watch a value that the command has fetched, and can change in place."""
         # The watch forgets a value once its reference count shows that the command has let go of
-        # it. So it must know if the transaction has one more reference, which `remembered` tells.
+        # it. So it must know if the transaction has one more reference, which `fetched_ids` tells.
         # `add` returns True if an earlier object for this item had changed.
-        if self.watch.add(name, value, id(value) in self._table.remembered):
+        if self.watch.add(name, value, id(value) in self._table.fetched_ids):
             self._note_stale(name)
 
     def note_change(self, name: str) -> None:
@@ -89,7 +90,7 @@ class OwnChanges:
         if layer is None:
             layer = self._layers[index] = OwnLayer(below)
             layer.unseen = set(self._changed)
-            layer.has_due = table.has_due()
+            layer.has_expired = table.has_expired()
         if layer.unseen:
             for name in layer.unseen:
                 self._update(index, layer, name)
@@ -106,7 +107,7 @@ class OwnChanges:
 
         if table.changes.get(name) is not None:
             part = indexer.part_of_stored(name, table.changes[name])
-        elif name not in table.changes and table.was_there(name):  # a change was taken back
+        elif name not in table.changes and table.existed_before(name):  # a change was taken back
             layer.drop(name)
             return
         elif name in layer.items or name not in table.changes:
@@ -139,7 +140,7 @@ class OwnChanges:
         self._put(index, layer, name, [])
         layer.removed.remove(name)
 
-    def hide_due(self, index: Entries, layer: OwnLayer, filtered: int) -> None:
+    def hide_expired(self, index: Entries, layer: OwnLayer, filtered: int) -> None:
         """Count entries that a query has to filter, and hide the expired items once that pays.
 
         A million items may expire at once, and a query for five of them must not decode them all.
@@ -153,10 +154,10 @@ class OwnChanges:
         # sum of the failed attempts in proportion too.
         layer.filtered_max = 2 * layer.filtered
         # This gives None if it would have to look at more items than that.
-        names = table.due_names(layer.filtered // HIDING_COST)
+        names = table.expired_names(layer.filtered // HIDING_COST)
         if names is not None:
             for name in names:
                 # If the command has set or removed the item, `_update` decides its entries.
                 if name not in table.held and name not in table.changes:
                     self._put(index, layer, name, [])
-            layer.has_due = False
+            layer.has_expired = False

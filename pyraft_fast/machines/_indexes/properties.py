@@ -1,7 +1,7 @@
 """Lets an index sort by a property of a record, such as an order's computed `total`.
 
 A property is the program's code, and every node runs it while it applies the log. So each result is
-checked against the property's return type, and an exception concerns only that one item.
+checked against the property's return type, and an exception only leaves that item out of the index.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ from pyraft_fast.machines._values.value_type import ValueType
 
 @lru_cache(maxsize=1024)
 def property_type(cls: Any, name: str) -> ValueType | None:
-    """The type of a class's property, or None if it has no such property. Raises TypeError."""
+    """The type of a class's property, or None if it has no such property.
+
+    Raises TypeError if its return type is missing, or cannot be stored.
+    """
     found = getattr(cls, name, None)
     if not isinstance(found, property):
         return None

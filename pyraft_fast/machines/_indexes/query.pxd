@@ -16,18 +16,18 @@ cdef class Query:
     cdef OwnLayer _layer
     cdef dict _assigned
     cdef bytes _first, _end
-    cdef bint _has_none
+    cdef bint _includes_none
 
     @cython.locals(first=bytes, last=bytes)
-    cdef _set_range(self, low, high, tuple equal)
-    @cython.locals(columns=list, kinds=bytes, prefix=bytes, parts=tuple, at=Py_ssize_t, key=bytes)
-    cdef bytes _bound(self, tuple equal, bound)
+    cdef _set_range(self, low, high, tuple subscript)
+    @cython.locals(columns=list, kinds=bytes, prefix=bytes, values=tuple, at=Py_ssize_t, key=bytes)
+    cdef bytes _prefix_of_bound(self, tuple subscript, bound)
     cpdef fetch(self, str name)
     @cython.locals(entries=list)
     cpdef list names(self, bint reverse, limit, offset)
     @cython.locals(own=OwnChanges, layer=OwnLayer, existing=list, some=list, wanted=Py_ssize_t)
     cdef list _entries(self, bint reverse, Py_ssize_t limit)
-    @cython.locals(table=StoredDict, existing=list, due_count=Py_ssize_t, removed=set)
+    @cython.locals(table=StoredDict, existing=list, expired_count=Py_ssize_t, removed=set)
     cdef list _existing(self, list entries, OwnChanges own, OwnLayer layer)
     @cython.locals(own=OwnChanges, layer=OwnLayer)
     cpdef count(self)

@@ -36,10 +36,11 @@ from pyraft_fast.machines._indexes.entries import (
 )
 from pyraft_fast.machines._indexes.layers import TOP, EntrySet, rest_of, take
 from pyraft_fast.machines._indexes.own_changes import OwnChanges, OwnLayer
-from pyraft_fast.machines._values.leaves import standard
+from pyraft_fast.machines._values.standard_values import standard
 
 if TYPE_CHECKING:
-    from pyraft_fast.machines._indexes.indexer import Entries, Indexer
+    from pyraft_fast.machines._indexes.entries import Entries
+    from pyraft_fast.machines._indexes.indexer import Indexer
 
 # One page passes at most this many items to `where`, or `limit` items if that is more.
 SCAN_ITEMS_MAX: Final = 1000
@@ -47,63 +48,73 @@ FILTERED_ENTRIES_MIN: Final = 16  # taken at a time, after some were filtered ou
 
 
 class Query:
-    """The entries between two bounds. `equal` is a subscript, whose fields come before them."""
+    """The entries between two bounds. The fields of `subscript` come before theirs."""
 
     def __init__(
-        self, indexer: Indexer, index: Entries, low: Any, high: Any, equal: tuple[Any, ...]
+        self, indexer: Indexer, index: Entries, low: Any, high: Any, subscript: tuple[Any, ...]
     ) -> None:
         self._indexer = indexer
         self._index = index
         self._table = indexer.table
         # Reading it back from the field gives the variable its C type.
         table = self._table
-        table.walk()
+        table.note_full_scan()
         # `prepare` finishes the build. It also stops a migration if the table has more than
-        # `walk_max` items, so it must run whenever that limit is set.
-        if not self._indexer.is_ready or table.transaction.walk_max:
+        # `scan_items_max` items, so it must run whenever that limit is set.
+        if not self._indexer.is_ready or table.transaction.scan_items_max:
             indexer.prepare(index)
 
         # Items with a None among their fields are in the second sequence of entries. We search that
         # only with a subscript, so that `by_owner["ann"]` also finds her items without a price.
-        self._has_none = bool(equal)
+        self._includes_none = bool(subscript)
         self._own: OwnChanges | None = None
         self._layer: OwnLayer | None = None  # the same as `_source`, if the command has its own
         self._assigned: dict[str, Any] | None = None  # by name, if another dict replaces the table
         self._source: EntrySet = (
             index.sorted if table.overlay is None else indexer.with_in_flight(index)
         )
-        self._set_range(low, high, equal)
+        self._set_range(low, high, subscript)
         if index.gaps:
             # Raise TryAgain if an unreadable item may be in the range. The last argument counts the
             # leading fields for which the query allows only one value.
-            indexer.check_gaps(index, self._first, self._end, len(equal) + count_equal(low, high))
+            indexer.check_gaps(
+                index, self._first, self._end, len(subscript) + count_equal(low, high)
+            )
 
         # The command's own changes come on top: a whole new dict, or changes to single items. A
         # `held` value may have been changed in place. The same layer also hides expired items.
         assignments = table.transaction.assignments
         if assignments is not None and assignments.value_of(table) is not table:
             self._use_assigned(assignments.value_of(table))
-        elif table.own_changes is not None or table.held or table.changes or table.has_due():
+        elif table.own_changes is not None or table.held or table.changes or table.has_expired():
             if table.own_changes is None:
                 table.own_changes = OwnChanges(indexer)
             self._own = own = table.own_changes
             self._source = self._layer = own.layer_of(index, self._source)
 
-    def _set_range(self, low: Any, high: Any, equal: tuple[Any, ...]) -> None:
+    # From bounds to a range of bytes
+
+    def _set_range(self, low: Any, high: Any, subscript: tuple[Any, ...]) -> None:
         """Set `_first` and `_end`. Raises TypeError for a bound that does not fit its field."""
-        first = self._bound(equal, low)
-        last = first if high is low else self._bound(equal, high)
+        first = self._prefix_of_bound(subscript, low)
+        last = first if high is low else self._prefix_of_bound(subscript, high)
         if first is None or last is None:
             # At earlier levels, a bound of the wrong type passes if the index is empty and there is
             # no subscript.
-            if not self._drops_bounds() or self._has_none or self._source.count(b"", TOP):
+            if (
+                not self._ignores_bad_bounds()
+                or self._includes_none
+                or self._source.count(b"", TOP)
+            ):
                 fields = self._index.layout.sorted_by
                 raise TypeError(f"the bound of an index over {fields} has another type")
             first, last = first or b"", last or b""
 
         if self._table.has_str_keys and self._index.layout.is_by_key:
             # The key is the only column, so a subscript is both ends of the range.
-            self._set_name_range(equal or fields_of_bound(low), equal or fields_of_bound(high))
+            self._set_name_range(
+                subscript or fields_of_bound(low), subscript or fields_of_bound(high)
+            )
             return
 
         # `take` merges both sequences so that None sorts first, but "due until noon" must not
@@ -124,7 +135,7 @@ class Query:
         # A zero byte gives the very next byte string, so "ann" is included and "anna" is not.
         self._end = entry_end(b"", standard(comparable(high[0]))) + b"\0" if high else TOP
 
-    def _bound(self, equal: tuple[Any, ...], bound: Any) -> bytes | None:
+    def _prefix_of_bound(self, subscript: tuple[Any, ...], bound: Any) -> bytes | None:
         """The sort keys of a subscript, and of a bound for the next fields up to its first None.
 
         Returns None if they have other types than the fields.
@@ -133,26 +144,25 @@ class Query:
         columns = layout.queried
         kinds = layout.kinds
         prefix = b""
-        parts = equal + (tuple(bound) if isinstance(bound, tuple) else (bound,))
+        values = subscript + (tuple(bound) if isinstance(bound, tuple) else (bound,))
         # `(None,)` means neither a subscript nor a bound, which every index by key allows.
-        if layout.is_by_key and parts != (None,):
+        if layout.is_by_key and values != (None,):
             self._check_key_range()
 
-        for at in range(len(parts)):
-            part = parts[at]
+        for at in range(len(values)):
+            value = values[at]
             # In a subscript, None is a value to match. In a bound, it leaves the remaining fields
-            # open. Only a bound can have parts left over, as `Index` checks a subscript's length.
-            if at == len(columns) or (part is None and at >= len(equal)):
+            # open. Only a bound can have values left over, as `Index` checks a subscript's length.
+            if at == len(columns) or (value is None and at >= len(subscript)):
                 if bound is not None:
-                    self._refuse_unused(parts, at)
+                    self._refuse_unused(values, at)
                 break
-            if part != part:
+            if value != value:
                 raise CommandError("NaN cannot be a bound of an index")
             column = columns[at]
-            # `kept` has the classes that need no conversion to get a sort key.
-            is_kept = type(part) in column.kept
-            key = sort_key(part if is_kept else self._standard(column.comparable(part)))
-            if key[0] != kinds[at] and part is not None:
+            is_sortable = type(value) in column.sortable_classes
+            key = sort_key(value if is_sortable else self._standard(column.comparable(value)))
+            if key[0] != kinds[at] and value is not None:
                 return None
             prefix += key
         return prefix
@@ -163,14 +173,14 @@ class Query:
             raise TypeError("an index by key takes no value or range; look the key up in its dict")
         if not self._index.layout.queried:
             raise TypeError(
-                f"{self._index.name} takes no value or range, because {self._table.names.title} "
+                f"{self._index.name} takes no value or range, because {self._table.key_form.title} "
                 "has no order. Use numbers, strings, dates or tuples of these as keys"
             )
 
-    def _refuse_unused(self, parts: tuple[Any, ...], used_count: int) -> None:
+    def _refuse_unused(self, values: tuple[Any, ...], used_count: int) -> None:
         """Raise TypeError for a value that cannot narrow the range."""
-        unused = [part for part in parts[used_count:] if part is not None]
-        if not unused or self._drops_bounds():
+        unused = [value for value in values[used_count:] if value is not None]
+        if not unused or self._ignores_bad_bounds():
             return
         name = self._index.name
         layout = self._index.layout
@@ -185,16 +195,18 @@ class Query:
             "Give the earlier fields too, or use an index without them"
         )
 
-    def _drops_bounds(self) -> bool:
+    def _ignores_bad_bounds(self) -> bool:
         """Whether the running write must ignore an unusable bound, as an earlier release did."""
         transaction = self._table.transaction
         return not transaction.rules.refuses_unusable_bounds and transaction.is_replicated_write()
 
     def _standard(self, bound: Any) -> Any:
         """Turn a number of numpy into Python's, unless the write must act as at an old level."""
-        if self._indexer.is_replayed():
+        if self._indexer.has_old_query_rules():
             return bound
         return standard(bound)
+
+    # Reading the range
 
     def _use_assigned(self, assigned: Any) -> None:
         """Index the dict that the command has assigned, as in `self.seats = {...}`.
@@ -245,19 +257,19 @@ class Query:
         """Return up to `limit` entries of the range, without those of removed or expired items.
 
         Hiding an item in the command's layer means decoding it. So the layer still shows those in
-        its `removed` and, if it `has_due`, expired ones. We filter them by name.
+        its `removed` and, if it `has_expired`, expired ones. We filter them by name.
         """
         own = self._own
         layer = self._layer
         first = self._first
         end = self._end
-        if own is None or layer is None or not (layer.removed or layer.has_due):
-            return take(self._source, first, end, reverse, limit, self._has_none)
+        if own is None or layer is None or not (layer.removed or layer.has_expired):
+            return take(self._source, first, end, reverse, limit, self._includes_none)
 
         existing: list[bytes] = []
         wanted = limit
         while True:
-            some = take(layer, first, end, reverse, wanted, self._has_none)
+            some = take(layer, first, end, reverse, wanted, self._includes_none)
             existing += self._existing(some, own, layer)
             if len(some) < wanted or len(existing) >= limit:
                 return existing[:limit]
@@ -267,26 +279,26 @@ class Query:
     def _existing(self, entries: list[bytes], own: OwnChanges, layer: OwnLayer) -> list[bytes]:
         """Filter out removed and expired items, and hide the removed ones from later queries.
 
-        `hide_due` adds up the entries that queries have had to filter. Once that work outweighs
-        decoding the expired items, it hides them all, and clears `layer.has_due`.
+        `hide_expired` adds up the entries that queries have had to filter. Once that work outweighs
+        decoding the expired items, it hides them all, and clears `layer.has_expired`.
         """
         table = self._table
         existing = []
-        due_count = 0
+        expired_count = 0
         removed = set()
         for entry in entries:
             name = name_in(entry)
             if name in layer.removed:
                 removed.add(name)
-            elif not layer.has_due or table.exists(name):
+            elif not layer.has_expired or table.exists(name):
                 existing.append(entry)
             else:
-                due_count += 1
+                expired_count += 1
 
         for name in removed:
             own.hide_removed(self._index, layer, name)
-        if due_count:
-            own.hide_due(self._index, layer, due_count)
+        if expired_count:
+            own.hide_expired(self._index, layer, expired_count)
         return existing
 
     def count(self) -> int:
@@ -298,18 +310,21 @@ class Query:
                 for name in list(layer.removed):
                     own.hide_removed(self._index, layer, name)
                 layer.removed = set()  # an emptied set keeps its capacity, and is slow to walk
-            if layer.has_due:
-                # This clears `has_due` only if it finds hiding the expired items worth the work.
-                own.hide_due(self._index, layer, self._count_unfiltered())
-            if layer.has_due:  # hiding them would cost more than filtering this range
+            if layer.has_expired:
+                # This clears `has_expired` only if it finds hiding the expired items worth the
+                # work.
+                own.hide_expired(self._index, layer, self._count_unfiltered())
+            if layer.has_expired:  # hiding them would cost more than filtering this range
                 return len(self._entries(False, sys.maxsize))
         return self._count_unfiltered()
 
     def _count_unfiltered(self) -> int:
         count = self._source.count(self._first, self._end)
-        if self._has_none:
+        if self._includes_none:
             count += self._source.count(TOP + self._first, TOP + self._end)
         return count
+
+    # Pages
 
     def page(
         self,
@@ -328,7 +343,7 @@ class Query:
             raise CommandError(f"a page needs a limit of at least 1, not {limit}")
         if after:
             try:
-                self._skip(read_cursor(after), reverse)
+                self._start_after(read_cursor(after), reverse)
             except (TypeError, ValueError, ArithmeticError):
                 raise InvalidCursor(f"{after!r:.100} is not a cursor of this index") from None
 
@@ -354,20 +369,21 @@ class Query:
         table = self._table
         is_own = self._layer is not None and name in self._layer.items
         if is_own or self._assigned is not None:
-            part = indexer.indexed_part_of_copy(self.fetch(name))
+            part = indexer.reader.indexed_part_of_copy(self.fetch(name))
         elif table.overlay is not None and name in table.overlay.items:
             part = indexer.part_of_stored(name, table.overlay.items[name])
         else:
-            part = indexer.fields_of(name)
+            part = indexer.committed_part(name)
         return write_cursor(self._index.layout.fields_in(entry, part), name)
 
-    def _skip(self, cursor: list[Any], reverse: bool) -> None:
+    def _start_after(self, cursor: list[Any], reverse: bool) -> None:
         """Narrow the range to the entries that follow a cursor."""
         # Even with a None among the fields, the position has no leading TOP. `take` applies the
-        # range to both sequences of entries, and merges them without that byte. `place` gives the
-        # fields' sort keys, and `end_of` the rest of an entry, so the item need not exist any more.
+        # range to both sequences of entries, and merges them without that byte. `cursor_prefix`
+        # gives the fields' sort keys, and `end_of` the rest of an entry, so the item need not exist
+        # any more.
         *fields, name = cursor
-        entry = self._index.layout.place(fields) + self._indexer.end_of(name)
+        entry = self._index.layout.cursor_prefix(fields) + self._indexer.end_of(name)
         if reverse:
             self._end = min(self._end, entry)
         else:

@@ -6,46 +6,62 @@ encode them again, and keep those whose bytes differ.
 
 How the state is stored
 -----------------------
-A *store* is a keyspace like a Redis database, and its `store_name` identifies it. Each dict of a
-machine, or *table*, has its own store. All other fields share one.
+A *store* is a keyspace like a Redis database. Each dict of a machine, or *table*, has its own
+store. All other fields share one.
 
     class Shop(Machine):             store_name       an item's name    its stored value
         revenue: int                 "shop"           "revenue"         950
         orders: dict[int, Order]     "shop.orders"    "7"               msgpack bytes
 
-So a *key* is the program's object, and a *name* is the string under which its item is stored. A
-`form` is a `ValueType`: its `fetch` decodes a stored value, and its `keep` encodes one. An item is
-*due* if its deadline has passed. Commands do not see it, but it stays until a log entry removes it.
+So a *key* is the program's object, and a *name* is the string under which its item is stored.
+`databases.enter(store_name)` returns a store, and sets its clock. `get_untracked` is a plain lookup
+in its `data`. Commands do not see an expired item, but it stays until a log entry removes it.
 
-`databases.enter(name)` returns a store, and `get_untracked` is a plain lookup in its `data`. A
-form's `kind` is its Python type. It `is_simple` if its values are stored without encoding, as a str
-or an int is, and `is_fixed` if they cannot be changed in place. `has_limits` means constraints.
+A *form* is a `ValueType`, whose `fetch` decodes a stored value and whose `keep` encodes one. Its
+`kind` is the Python type. It `is_simple` if values are stored without encoding, as a str or an int
+is, and `is_fixed` if they cannot be changed in place. `has_limits` means constraints.
 
-A machine has its node's transaction in `_work`, and the view of its other fields in `_fields`. A
-command *walks* a table if it depends on all items, as a loop or `len` does. A *savepoint* undoes a
-call to another machine (`self.other`) if that raises. The *feed* reports changes to `node.changes`.
+The classes
+-----------
+A machine has its node's `MachineTransaction` in `_work`, and uses each store through a *view*. For
+speed, a view is a single object. Each of its classes adds one job to the class above:
 
-Three layers
-------------
-A write normally runs on one node, in the leader's *write pipeline*. Its changes are *captured* for
-the log, and all nodes store them once they are committed. Until then they are *in flight*. The next
-write does not wait for that, so it looks for an item in three places:
+    write_set       WriteSet        the running command's changes
+    encoded_store   EncodedStore    finds stored values, and stores the changes
+    store_view      StoreView       `fetch`, `assign` and `remove`, with decoded values
+    keys            KeyedView       turns keys into names; `has` and `existed_before`
+    scans           ScannableView   loops and `len`
+    tables          StoredDict      the methods of a dict, and expiry
 
-    1. its own changes          `transaction`, with `key_order` for loops and `len`
-    2. the changes in flight    `overlay`, which `in_flight` keeps up to date
+`containers` extends the last one to Counters and the like. The fields that are not tables share a
+`StoreView` (`fields`), which the machine has in `_fields`. `assignments` and `attributes` decide
+what `self.name = value` means. `views` is the base of *derived views*, such as indexes.
+
+A `WriteSet` keeps mutable values as objects in `held`, and names those that were assigned in
+`assigned_names`. It has encoded values in `changes`, with None for a removal. `removed` names each
+removed item, even if it was set again, and `deadlines` has the new times of expiry. `fetch` returns
+GONE for a missing item.
+
+A *savepoint* undoes a call to another machine (`self.other`) if that raises. The *feed* reports
+changes to `node.changes`. A blocked command wakes when an item in its `read_set` changes.
+
+Where a write runs
+------------------
+A write normally runs on one node, in the leader's *pipeline*, as part of a *batch* of calls. Its
+changes are *captured* for the log, and all nodes store them once they are committed. Until then
+they are *in flight*. The next write does not wait for that, so it looks in three places:
+
+    1. its own changes          the `WriteSet`
+    2. the changes in flight    the view's `overlay`, which `in_flight` keeps up to date
     3. the store
 
-A read must never see the second layer, which may yet be lost. Two kinds of writes have none either:
-those that a plain handler calls, and those in old logs. Every node runs them, and stores their
-changes directly. To get the same result on nodes of different releases, they follow the `rules` of
-the *level*, a number on which the cluster agrees through the log.
+Only such a write has an overlay, so `overlay is not None` also tests for one. A read must never see
+the changes in flight, which may yet be lost.
 
-A *plain handler* is a program's function in the node's table of commands, outside any machine. *Old
-logs* are from below level 5. A *batch* is a group of calls that the pipeline runs together.
-
-`tables` and `containers` are the objects that a command finds in `self`. `assignments`,
-`attributes` and `expiry` decide what its assignments mean. `views` is the base of indexes, which
-must not be confused with a `StoreView`, a command's access to one store.
+Two kinds of writes run on every node instead, and store their changes directly: those that a *plain
+handler* calls, which is a program's command outside any machine, and those in *old logs*. To get
+the same result on nodes of different releases, they follow the `rules` of the *level*, a number on
+which the cluster agrees. Old logs are from below level 5, where `rules.computes_writes` is False.
 
 Data from other releases of the program
 ---------------------------------------

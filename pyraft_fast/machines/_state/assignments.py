@@ -148,7 +148,7 @@ class Assignments:
         # After the command's first assignment, the attribute may no longer name the table.
         table = self._places[store_name][0] if store_name in self._places else attributes[name]
         # Replacing a dict depends on all its items. This also joins the table to the transaction.
-        table.walk()
+        table.note_full_scan()
         if not table.transaction.is_write:
             raise table.transaction.refuse(store_name)
         attributes[name] = _adopt(table, value)
@@ -247,16 +247,16 @@ def _adopt(table: StoredDict, value: Any) -> Any:
     """
     if isinstance(value, StoredDict | AssignedDict):
         source = value if isinstance(value, StoredDict) else value.table
-        if _kind(source) is _kind(table):
+        if _dict_class(source) is _dict_class(table):
             return value
-    elif isinstance(value, _kind(table)):
+    elif isinstance(value, _dict_class(table)):
         return AssignedDict(table, value)
     if isinstance(table, DefaultTable):
         return AssignedDict(table, defaultdict(table.default_factory, value))
-    return AssignedDict(table, _kind(table)(dict(value)))
+    return AssignedDict(table, _dict_class(table)(dict(value)))
 
 
-def _kind(table: StoredDict) -> type[dict[Any, Any]]:
+def _dict_class(table: StoredDict) -> type[dict[Any, Any]]:
     if isinstance(table, DefaultTable):
         return defaultdict
     return Counter if isinstance(table, CounterTable) else dict
@@ -266,22 +266,21 @@ def _note_lost_expiries(table: StoredDict, value: StoredDict | AssignedDict) -> 
     """Have the table warn if a plain dict replaces items that had a deadline.
 
     Those items will never expire, which may be an oversight. The table warns about those in
-    `unstated`. We leave out an item if the command has stated its expiry, with `expire` or
-    `set(keep_expiry=False)`, or if it had expired before the command (not `was_there`).
+    `guessed_expiries`. We leave out an item if the command has stated its expiry, with `expire` or
+    `set(keep_expiry=False)`, or if it had expired before the command (not `existed_before`).
     """
     if not (isinstance(value, AssignedDict) and table.has_deadlines()):
         return
     for key in value.plain.keys() - value.ttls.keys():
         name = table.name_of(key)
-        if table.stored_deadline(name) is not None and table.was_there(name):
-            table.unstated.add(name)
+        if table.stored_deadline(name) is not None and table.existed_before(name):
+            table.guessed_expiries.add(name)
 
 
 def _encode(table: StoredDict, value: Any) -> list[tuple[str, Any, float | None]]:
     """Return the name, stored value and remaining seconds of each item of an assigned dict."""
-    # `kept` checks a value against the table's type, and encodes it.
     names = map(table.name_of, value)
     return [
-        (name, table.kept(table.form, name, item), value.seconds_left(key))
+        (name, table.encode_item(table.form, name, item), value.seconds_left(key))
         for name, (key, item) in zip(names, value.items(), strict=True)
     ]

@@ -5,10 +5,10 @@ would be lost with the next leader. So there are three rules:
 
 - A class attribute without an annotation, like `issued = 0`, is a field if its value is immutable
   and can be stored. A stored value always wins over the one in the class.
-- A write may set no other public attribute. A private one, or one that a read sets, lasts only for
-  that command, as do the caches of the machine's methods.
+- A write may set no other public attribute. A private one that is no field, or one that a read
+  sets, lasts only for that command, as do the caches of the machine's methods.
 - `Shop.orders = {}` and `vars(self).update(...)` bypass our descriptors. We notice that after the
-  command, and put the fields back.
+  command, and put the annotated fields back. The others get a warning.
 """
 
 from __future__ import annotations
@@ -22,9 +22,11 @@ from typing import Any, Final
 
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._state.fields import Field
 from pyraft_fast.machines._state.owner import StateOwner
-from pyraft_fast.machines._state.tables import Field, StoredDict
-from pyraft_fast.machines._state.transaction import GONE, MachineTransaction
+from pyraft_fast.machines._state.store_view import GONE
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
 logger = get_logger(__name__)
@@ -41,7 +43,7 @@ class ImplicitField:
         self.default = default
         self.form = form
 
-    def __get__(self, machine: StateOwner, kind: Any) -> Any:
+    def __get__(self, machine: StateOwner, machine_class: Any) -> Any:
         # `machine` is None for a look at the class, and has no `_work` until a node connects it.
         transaction: MachineTransaction | None = getattr(machine, "_work", None)
         if transaction is None or not transaction.is_open:
@@ -56,13 +58,13 @@ class ImplicitField:
         return type(value) is self.form.kind or (type(value), self.form.kind) == (int, float)
 
 
-def implicit_fields(kind: type, taken: set[str]) -> dict[str, ImplicitField]:
+def implicit_fields(machine_class: type, taken: set[str]) -> dict[str, ImplicitField]:
     """The class attributes that can be stored, except those with a name in `taken`."""
     fields = {}
-    for name in dir(kind):
+    for name in dir(machine_class):
         if name in taken or name.startswith("__"):
             continue
-        default = inspect.getattr_static(kind, name)
+        default = inspect.getattr_static(machine_class, name)
         if isinstance(default, ImplicitField):
             default = default.default
         form = _type_of(name, default)
@@ -90,8 +92,8 @@ def _type_of(name: str, default: object) -> ValueType | None:
 
 def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
     """Set an attribute that the class has, but does not annotate. Raises CommandError."""
-    own, declared = vars(machine), inspect.getattr_static(type(machine), name, None)
-    transaction = own.get("_work")
+    attributes, declared = vars(machine), inspect.getattr_static(type(machine), name, None)
+    transaction = attributes.get("_work")
     # Outside a command, or for a descriptor such as a property, Python's usual rules apply.
     if transaction is None or not transaction.is_open or hasattr(declared, "__set__"):
         object.__setattr__(machine, name, value)
@@ -101,7 +103,9 @@ def assign_attribute(machine: StateOwner, name: str, value: Any) -> None:
     is_write = transaction.is_write and not isinstance(declared, functools.cached_property)
     # An instance attribute, as from `__init__`, hides the field, so nobody would see a stored
     # value.
-    is_field = isinstance(declared, ImplicitField) and name not in own and declared.fits(value)
+    is_field = (
+        isinstance(declared, ImplicitField) and name not in attributes and declared.fits(value)
+    )
     if is_write and is_field:
         machine._fields.assign(name, value)
     elif is_write and not name.startswith("_"):
@@ -116,11 +120,11 @@ def assign_for_command(machine: StateOwner, name: str, value: Any, resets: dict[
     The transaction calls all `resets` before each command, and never removes one. So we warn only
     once for each attribute.
     """
-    own, key = vars(machine), (id(machine), name)
+    attributes, key = vars(machine), (id(machine), name)
     if key not in resets:
-        resets[key] = functools.partial(_restore, own, name, own.get(name, MISSING))
+        resets[key] = functools.partial(_restore, attributes, name, attributes.get(name, MISSING))
         logger.warning("%s", _not_replicated(machine, name, value, "; if it is state,"))
-    own[name] = value
+    attributes[name] = value
 
 
 def _not_replicated(machine: StateOwner, name: str, value: Any, joint: str) -> str:
@@ -132,22 +136,22 @@ def _not_replicated(machine: StateOwner, name: str, value: Any, joint: str) -> s
     return f"{sets}, which is not replicated{joint} {advice}"
 
 
-def _restore(own: dict[str, Any], name: str, value: Any) -> None:
+def _restore(attributes: dict[str, Any], name: str, value: Any) -> None:
     if value is MISSING:
-        own.pop(name, None)
+        attributes.pop(name, None)
     else:
-        own[name] = value
+        attributes[name] = value
 
 
 def reset_caches(machine: StateOwner) -> None:
     """Have the caches of a machine's properties and methods emptied before each command."""
-    own, resets = vars(machine), machine._work.resets
+    attributes, resets = vars(machine), machine._work.resets
     for cls in type(machine).__mro__:
         for name, value in vars(cls).items():
-            # Unwrap a property (`fget`), or a descriptor that keeps its function in `method`.
+            # Unwrap a property (`fget`), or a `@read` or `@write` (`method`).
             function = getattr(value, "fget", None) or getattr(value, "method", None) or value
             if isinstance(value, functools.cached_property):
-                resets[id(machine), name] = functools.partial(own.pop, name, None)
+                resets[id(machine), name] = functools.partial(attributes.pop, name, None)
             # A cache may sit beneath any number of other decorators.
             while isinstance(function, FunctionType | functools._lru_cache_wrapper):
                 if isinstance(function, functools._lru_cache_wrapper):
@@ -161,12 +165,16 @@ def bindings_of(machine: StateOwner) -> list[tuple[Any, Any, str, Any]]:
     A binding is (owner, its namespace, name, object). The owner is the machine or its class, and
     the object is MISSING where that owner must not have the name.
     """
-    kind = type(machine)
-    names = [name for name, value in vars(kind).items() if type(value) is Field]
+    machine_class = type(machine)
+    names = [name for name, value in vars(machine_class).items() if type(value) is Field]
     names += [name for name, value in vars(machine).items() if isinstance(value, StoredDict)]
-    places = [(owner, name) for owner in (machine, kind) for name in names]
+    places = [(owner, name) for owner in (machine, machine_class) for name in names]
     # An instance attribute may hide an implicit field, so we watch those only in the class.
-    places += [(kind, name) for name, value in vars(kind).items() if type(value) is ImplicitField]
+    places += [
+        (machine_class, name)
+        for name, value in vars(machine_class).items()
+        if type(value) is ImplicitField
+    ]
     return [(owner, vars(owner), name, vars(owner).get(name, MISSING)) for owner, name in places]
 
 
@@ -174,12 +182,12 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
     """Restore the `bindings_of` a machine, and raise CommandError if any had changed.
 
     Otherwise later writes would change objects that are not stored. An attribute without an
-    annotation may be meant as a local counter, so it gets one warning and leaves `bindings`.
+    annotation may be meant as a local counter, so it gets one warning and is no longer watched.
     """
     rebound = ""
     # We go backwards, so that deleting a binding does not shift those still to come.
-    for at, (owner, space, name, value) in reversed([*enumerate(bindings)]):
-        if space.get(name, MISSING) is value:
+    for at, (owner, namespace, name, value) in reversed([*enumerate(bindings)]):
+        if namespace.get(name, MISSING) is value:
             continue
         if type(value) is ImplicitField:
             del bindings[at]
@@ -194,7 +202,7 @@ def refuse_rebound(bindings: list[tuple[Any, Any, str, Any]], command: str) -> N
 
         rebound = name
         if not isinstance(owner, type):
-            _restore(space, name, value)
+            _restore(namespace, name, value)
         elif value is MISSING:
             delattr(owner, name)
         else:

@@ -26,11 +26,11 @@ class DefaultTable(StoredDict):
         self,
         store_name: str,
         transaction: MachineTransaction,
-        names: ValueType,
+        key_form: ValueType,
         form: ValueType,
         factory: Callable[[], Any],
     ) -> None:
-        super().__init__(store_name, transaction, names, form)
+        super().__init__(store_name, transaction, key_form, form)
         self.default_factory = factory
 
     def __getitem__(self, key: Any) -> Any:
@@ -70,10 +70,10 @@ class CounterTable(StoredDict):
 
     def _add(self, key: Any, count: int) -> None:
         self[key] += count
-        # `unstated` has the items that were assigned without saying whether their deadline stays,
-        # and leads to a warning. This `+=` keeps the deadline, and is not the program's own line.
-        if self.unstated:
-            self.unstated.discard(self.name_of(key))
+        # `+=` keeps the item's deadline, and would warn that this is a guess. But the program
+        # could not follow the warning's advice, since that line is ours.
+        if self.guessed_expiries:
+            self.guessed_expiries.discard(self.name_of(key))
 
     def copy(self) -> Counter[Any]:
         """A Counter with the same items."""
@@ -139,11 +139,11 @@ class PausedTtlTable(StoredDict):
             captured.append(store_change(ttl_pause.TABLES, {self.store_name: True}, {}, ()))
         super().capture(captured)
 
-    def put(self, store: Store) -> None:
+    def store_directly(self, store: Store) -> None:
         """Store the changes of a write that every node runs, and register this table likewise."""
         if self.deadlines:
             ttl_pause.register(self.transaction.databases, self.store_name)
-        super().put(store)
+        super().store_directly(store)
 
 
 def _counts(other: Any, more: dict[str, Any]) -> Counter[Any]:

@@ -6,7 +6,7 @@ removes it:
     self.hits[ip] += 1               reads a number and assigns one: the deadline stays
     self.sessions[id] = Session()    the item never expires
 
-Either way the author has left it *unstated*, and gets a warning that recommends `Table.set`.
+Either way that is a guess, so the author gets a warning that recommends `Table.set`.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def _is_quantity(value: object) -> bool:
     return isinstance(value, (Number, date, timedelta)) and not isinstance(value, (bool, Enum))
 
 
-def warn_unstated(command: str, store_name: str, attribute: str, is_kept: bool) -> None:
+def warn_guessed_expiry(command: str, store_name: str, attribute: str, is_kept: bool) -> None:
     """Say what an assignment has done to an expiry, and show the line that states it."""
     effect = "still expires" if is_kept else "will never expire"
     logger.warning(

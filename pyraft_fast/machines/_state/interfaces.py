@@ -7,57 +7,49 @@ class, which documents the methods.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeAlias
 
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast.machines._state.write_set import WriteSet
 from pyraft_fast.machines._values.value_type import ValueType
 
-# Always `StoreView`, whose module imports this one.
-View_contra = TypeVar("View_contra", contravariant=True)
+# A `StoreView`, whose module imports this one.
+AnyView: TypeAlias = Any
 
 
-class ChangeFeed(Protocol[View_contra]):
+class ChangeFeed(Protocol):
     """The `Feed` of `_feed`, which keeps recent changes for its readers.
 
     It is told when a view's changes are stored, an item expires, or the whole state is replaced.
     """
 
-    def changed(self, view: View_contra) -> None: ...
-    def expired(self, view: View_contra, name: str) -> None: ...
+    def changed(self, view: AnyView) -> None: ...
+    def expired(self, view: AnyView, name: str) -> None: ...
     def replaced(self) -> None: ...
 
 
-class UndoLog(Protocol[View_contra]):
+class UndoLog(Protocol):
     """A `Savepoint` of `_classes`, which can undo a call through `self.other`.
 
     `note` saves an item before it is used, and `note_order` the order of a dict that is about to
-    lose a key. `is_read` is True if the called method is a read.
+    lose a key. `is_read` is True if the called method is a read, and `wait` has the exception if it
+    has called `Machine.wait`.
     """
 
     is_read: bool
     wait: BaseException | None
 
-    def note(self, view: View_contra, name: str) -> None: ...
+    def note(self, view: WriteSet, name: str) -> None: ...
     def note_order(self, items: dict[str, Any]) -> None: ...
 
 
-class IndexedChanges(Protocol):
-    """An `OwnChanges` of `_indexes`, by which a command's queries see its own changes.
-
-    It is told of each mutable value that is fetched, and of each item that is set or removed.
-    """
-
-    def note_fetch(self, name: str, value: Any) -> None: ...
-    def note_change(self, name: str) -> None: ...
-
-
-class DefaultRequests(Protocol[View_contra]):
+class DefaultRequests(Protocol):
     """The `DefaultWriter` of `_versions`, which stores the generated defaults that reads need.
 
     A `name` of None requests them for all items.
     """
 
-    def request(self, view: View_contra, name: str | None) -> None: ...
+    def request(self, view: AnyView, name: str | None) -> None: ...
 
 
 class EarlierDefaults(Protocol):

@@ -39,23 +39,22 @@ class KeyOrder:
         self._stored: dict[bool, Iterator[str]] = {}
         self._stored_count: int | None = None
 
-        # Catch up with the command's changes so far. `changes` has encoded values, with None for a
-        # removal. `removed` names each removed item, even one that was set again. `was_there` tells
-        # whether an item existed before the command. Serial 0 precedes all our loops.
+        # Catch up with the command's changes so far. Serial 0 precedes all our loops.
         changes = table.changes
         for name in chain(table.removed, changes):
-            if (name in table.removed or changes[name] is None) and table.was_there(name):
+            if (name in table.removed or changes[name] is None) and table.existed_before(name):
                 self._gone[name] = 0
-        # Mutable values are not encoded yet. They are in `held`, and in `set_names` if assigned. A
-        # value that was only fetched adds no key, so without `set_names` we can skip `held`.
-        candidates = {**changes, **table.held} if table.set_names else changes
+        # Mutable values are not encoded yet. They are in `held`, and in `assigned_names` if
+        # assigned. A value that was only fetched adds no key, so without `assigned_names` we can
+        # skip `held`.
+        candidates = {**changes, **table.held} if table.assigned_names else changes
         for name in candidates:
             if name not in changes or changes[name] is not None:
                 self.put(name)
 
     def put(self, name: str) -> None:
         """The command has set an item."""
-        if name not in self._new and (name in self._gone or not self._table.was_there(name)):
+        if name not in self._new and (name in self._gone or not self._table.existed_before(name)):
             self._serial += 1
             self._new[name] = self._serial
 

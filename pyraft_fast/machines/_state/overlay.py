@@ -44,7 +44,7 @@ class Overlay:
     def __init__(self, store: Store) -> None:
         self.store = store
         self.data: Any = store.data
-        self.ends: Any = store.deadlines  # the deadlines in the store
+        self.stored_deadlines: Any = store.deadlines  # the deadlines in the store
 
         # The changes, by the item's name. None stands for a removed item or a removed deadline.
         self.items: dict[str, Any] = {}
@@ -61,9 +61,9 @@ class Overlay:
         # After a batch, `in_flight` combines the next two from all overlays, for the log entry.
         self.is_timed = False  # whether this batch has dealt with any deadline
         self.until_ms = 0  # the earliest deadline of a live item that was looked at
-        # The items that have got a deadline since the last `walk`. It is None until the batch has
-        # called `walk` for the first time.
-        self._unwalked: list[str] | None = None
+        # The items that have got a deadline since the last `note_full_scan`. It is None until the
+        # batch has called `note_full_scan` for the first time.
+        self._deadlines_since_scan: list[str] | None = None
 
         # The names that each subscriber has yet to see. `growth` subscribes under the key None.
         self._unseen: dict[object, set[str]] = {}
@@ -75,7 +75,7 @@ class Overlay:
         """Forget what the last batch has looked at, since the next one runs at another time."""
         self.is_timed = bool(self.deadlines)
         self.until_ms = 0
-        self._unwalked = None
+        self._deadlines_since_scan = None
 
         # Items expire without a call that would notify us, so the count in `growth` may be stale
         # near a deadline. That deadline may also be gone, since `retire` leaves `earliest_ms` as it
@@ -86,7 +86,7 @@ class Overlay:
             self.earliest_ms = 0
             for name in self.changed_by:
                 self._note_deadline(self.deadlines.get(name))
-                self._note_deadline(self.ends.get(name))
+                self._note_deadline(self.stored_deadlines.get(name))
             self._is_near = self._has_near_deadline()
 
     def _has_near_deadline(self) -> bool:
@@ -97,7 +97,7 @@ class Overlay:
             # At least 1, since 0 means that there is no deadline.
             self.earliest_ms = max(deadline, 1)
 
-    def has_due(self) -> bool:
+    def has_expired(self) -> bool:
         """Whether a changed item may have expired."""
         return self.earliest_ms != 0 and self.earliest_ms <= self.store.now_ms
 
@@ -109,7 +109,9 @@ class Overlay:
         """
         others = changes
         # The bulk path does not update deadlines, so it serves only stores without any.
-        if len(removed) >= thresholds.bulk_items_min and not (self.deadlines or self.ends):
+        if len(removed) >= thresholds.bulk_items_min and not (
+            self.deadlines or self.stored_deadlines
+        ):
             others = self._add_removals(changes, removed)
 
         for name, stored in others.items():
@@ -123,18 +125,18 @@ class Overlay:
             self.changed_by[name] = changes
             # None hides the item's old deadline. The one in the store still counts for
             # `earliest_ms`, because `growth` compares with the store, where the item may expire.
-            if (self.deadlines or self.ends) and self.deadline_of(name) is not None:
-                self._note_deadline(self.ends.get(name))
+            if (self.deadlines or self.stored_deadlines) and self.deadline_of(name) is not None:
+                self._note_deadline(self.stored_deadlines.get(name))
                 self.deadlines[name] = None
 
         for name, deadline in deadlines.items():
-            self._note_deadline(self.ends.get(name))
+            self._note_deadline(self.stored_deadlines.get(name))
             self._note_deadline(deadline)
             self.deadlines[name] = deadline
             self.changed_by[name] = changes
             self.is_timed = True
-            if self._unwalked is not None:
-                self._unwalked.append(name)
+            if self._deadlines_since_scan is not None:
+                self._deadlines_since_scan.append(name)
 
         if self._unseen:
             self._notify(changes, deadlines)
@@ -157,8 +159,8 @@ class Overlay:
     def retire(self, changes: dict[str, Any], deadlines: dict[str, Any]) -> None:
         """Forget the oldest call's changes, which are in the store now.
 
-        Pass the same `changes` object as to `add`. Call `begin_batch` before the next `walk`, since
-        `_unwalked` may name deadlines that are dropped here.
+        Pass the same `changes` object as to `add`. Call `begin_batch` before the next
+        `note_full_scan`, since `_deadlines_since_scan` may name deadlines that are dropped here.
         """
         for name in changes:
             if self.moved.get(name) is changes:
@@ -203,12 +205,12 @@ class Overlay:
 
     def deadline_of(self, name: str) -> int | None:
         """An item's deadline."""
-        return self.deadlines[name] if name in self.deadlines else self.ends.get(name)
+        return self.deadlines[name] if name in self.deadlines else self.stored_deadlines.get(name)
 
     def find(self, name: str) -> Any:
         """Return an item's stored value, or None if it is missing or has expired."""
         stored = self.items[name] if name in self.items else get_untracked(self.data, name)
-        if stored is None or not (self.deadlines or self.ends):
+        if stored is None or not (self.deadlines or self.stored_deadlines):
             return stored
         deadline = self.deadline_of(name)
         return stored if deadline is None or self._is_ahead(deadline) else None
@@ -221,18 +223,18 @@ class Overlay:
         self.until_ms = min(self.until_ms or deadline, deadline)
         return True
 
-    def walk(self) -> None:
+    def note_full_scan(self) -> None:
         """Record that a call depends on all items, and so on the next deadline of any of them."""
-        names: Iterable[str] | None = self._unwalked
+        names: Iterable[str] | None = self._deadlines_since_scan
         if names is None:
-            # This is the batch's first walk. While `earliest_ms` is far away, it can stand for all
+            # This is the batch's first scan. While `earliest_ms` is far away, it can stand for all
             # deadlines in flight: a limit that is too early at worst repeats the batch. Once it is
-            # near, it may have passed, so we look at each deadline. Later walks need only look at
+            # near, it may have passed, so we look at each deadline. Later scans need only look at
             # those that were set since.
             names = self.deadlines if self._has_near_deadline() else ()
             if self.earliest_ms != 0:
                 self._is_ahead(self.earliest_ms)
-            if self.ends:
+            if self.stored_deadlines:
                 # If no deadline is left, this is 2**63 - 1, which no entry's time reaches.
                 self._is_ahead(self.store.deadline_after(self.store.now_ms))
         elif not names:
@@ -242,7 +244,7 @@ class Overlay:
             deadline = self.deadlines[name]
             if deadline is not None:
                 self._is_ahead(deadline)
-        self._unwalked = []
+        self._deadlines_since_scan = []
 
     def names(self, backwards: bool) -> Iterator[str]:
         """The names of all items, oldest first. Use them before the next call is added."""
@@ -250,7 +252,7 @@ class Overlay:
         old: Iterator[str] = reversed(self.data) if backwards else iter(self.data)
         if self.moved:
             old = filterfalse(self.moved.__contains__, old)
-        if self.deadlines or self.ends:
+        if self.deadlines or self.stored_deadlines:
             old = filter(self.has, old)
         return chain(new, old) if backwards else chain(old, new)
 

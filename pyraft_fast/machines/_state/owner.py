@@ -1,6 +1,6 @@
-"""A machine, as the code for its attributes sees it. `_classes` imports this package.
+"""The parts of a `Machine` that `assignments` and `attributes` use.
 
-We therefore cannot import `Machine` or `Shape`, and declare the parts that we need as protocols.
+They are declared as protocols, because the real classes are in `_classes`, which imports us.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import ClassVar, Protocol
 
-from pyraft_fast.machines._state.tables import StoredFields
+from pyraft_fast.machines._state.fields import StoredFields
 from pyraft_fast.machines._state.transaction import MachineTransaction
 
 
@@ -29,4 +29,4 @@ class StateOwner(Protocol):
 
     @property
     def _shape(self) -> DeclaredParts:
-        """The parsed class."""
+        """The description of the fields and commands of its class."""

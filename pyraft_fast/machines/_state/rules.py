@@ -112,7 +112,9 @@ class MachineRules:
         """
         return True
 
-    def refuses_gaps(self, arguments: Iterable[tuple[ValueType | None, object]]) -> bool:
+    def refuses_missing_defaults(
+        self, arguments: Iterable[tuple[ValueType | None, object]]
+    ) -> bool:
         """Whether a call gets TryAgain if a record in its arguments lacks a generated default.
 
         The sending node fills in such defaults, but one with an older class does not know the new

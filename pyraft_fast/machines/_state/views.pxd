@@ -1,4 +1,4 @@
-cdef class View:
+cdef class DerivedView:
     cdef public object table, _steps
     cdef public bint _is_started
     cdef set _missed

@@ -1,8 +1,9 @@
-"""Lookup structures that each node derives from a table for itself.
+"""Lookup structures that each node derives from a table for itself, such as its indexes.
 
-A view is not replicated and not in snapshots. After a start or a migration the node builds it
-between commands, and a write that needs it sooner builds the rest. So the result of a write never
-depends on how far a node has come. A read does the same, or gets TryAgain if the table is large.
+Like a materialized view in SQL, a derived view follows its table. It is not replicated and not in
+snapshots. After a start or a migration the node builds it between commands, and a write that needs
+it sooner builds the rest. So the result of a write never depends on how far a node has come. A read
+does the same, or gets TryAgain if the table is large.
 """
 
 from __future__ import annotations
@@ -12,11 +13,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import NeedsServingThread, TryAgain
-from pyraft_fast.machines._state.overlay import Overlay
-
-logger = get_logger(__name__)
 
 # Only migrations use these two. The progress of converting a table runs from 0 to END. In old logs
 # that number is a cursor through the hashes of the item names, and `_legacy` hashes READ_NAMES
@@ -27,11 +24,12 @@ READ_NAMES: Final = 1 << 14
 CACHED_ITEMS: Final = 64
 
 
-class View:
+class DerivedView:
     """A structure that is derived from the StoredDict `table`, and follows its changes.
 
     It is stopped at first, is built in short steps after `start`, and is then kept up to date by
-    `update`. A subclass implements `_clear` and `_refresh`, and calls `_complete` before a lookup.
+    `update`. A subclass implements `_clear` and `_refresh`, and calls `finish_build` before a
+    lookup.
     """
 
     def __init__(self, table: Any) -> None:
@@ -41,7 +39,7 @@ class View:
         self._missed: set[str] | None = None  # items that have changed meanwhile
         # Code that changes the store calls `update` on each view in this list. All versions of the
         # machine's class share the list, so it may also hold stopped views of other versions.
-        table.views.append(self)
+        table.derived_views.append(self)
 
     def _clear(self) -> None:
         """Forget all items."""
@@ -129,16 +127,14 @@ class View:
         elif self._is_started:
             self._refresh(dict.fromkeys(names))
 
-    def _complete(self) -> None:
+    def finish_build(self) -> None:
         """Finish the build now, because the running command needs the view.
 
         A read of a large table gets TryAgain instead of stalling the node, provided that the node
         runs background jobs which will finish it.
         """
         table = self.table
-        # In `migrate`, using a view counts as a loop over the table. This raises if the table is
-        # too large for that, and the migration then runs in a child process.
-        table.check_size()
+        table.check_scan_limit()  # for `migrate`, using a view counts as a scan of the table
         if not self._is_started or self._steps is not None:
             if table.transaction.in_direct_read():  # where a signal handler could interrupt a step
                 raise NeedsServingThread
@@ -147,99 +143,6 @@ class View:
             # `wake` is None if nothing runs background jobs, as in a migration's child process.
             if is_large and not table.transaction.is_write and table.store.background_jobs.wake:
                 error = TryAgain(f"this node is still indexing {table.store_name}")
-                # `deferred` makes the command fail even if the program catches the error.
-                raise table.transaction.deferred(error)
+                raise table.transaction.uncatchable(error)
             while self._step():
                 continue
-
-
-class Spellings(View):
-    """Finds an item by an equal key that is written differently, such as 10.5 and 10.50.
-
-    As Decimals, those are one key to a dict, but two names to a store. All spellings of a key share
-    a *canonical* name, and this view maps that to the names which are in use.
-    """
-
-    def __init__(self, table: Any) -> None:
-        super().__init__(table)
-        # These map a canonical name to its spellings in the store, in the running command and in
-        # the changes in flight. `_names` leaves out the canonical spelling, which `find` always
-        # tries. The table clears `asked` when a command ends.
-        self._names: dict[str, tuple[str, ...]] = {}
-        self.asked: dict[str, set[str]] = {}
-        self._in_flight: dict[str, set[str]] = {}
-        # At first this set has all names in flight, and the overlay adds each one that changes or
-        # leaves it. If the set grows too large, the overlay drops us, and `_follow` starts over.
-        self._unseen: set[str] | None = None
-        self._has_warned = False
-
-    def _clear(self) -> None:
-        self._names = {}
-
-    def _canonical(self, name: str) -> str | None:
-        """Return a key's canonical name, or None if it has none, as for a stored NaN."""
-        try:
-            canonical: str = self.table.names.canonical(self.table.key_of(name))
-        except Exception:
-            return None
-        return canonical
-
-    def _follow(self, overlay: Overlay) -> None:
-        """Bring `_in_flight` up to date."""
-        unseen = self._unseen
-        if unseen is None or not overlay.is_subscribed(self, unseen):
-            self._in_flight = {}
-            unseen = self._unseen = overlay.subscribe(self)
-
-        for name in unseen:
-            canonical = self._canonical(name)
-            if canonical is None:
-                continue
-            names = self._in_flight.setdefault(canonical, set())
-            if name in overlay.items:
-                names.add(name)
-            else:
-                names.discard(name)
-            if not names:
-                del self._in_flight[canonical]
-        unseen.clear()
-
-    def _refresh(self, names: Collection[str]) -> None:
-        table = self.table
-        for name in names:
-            canonical = self._canonical(name)
-            if canonical is None:
-                continue
-            known = {*self._names.pop(canonical, ()), name} - {canonical}
-            stored = tuple([one for one in known if one in table.data])
-            if stored:
-                self._names[canonical] = stored
-
-            if len(stored) + (canonical in table.data) > 1 and not self._has_warned:
-                self._has_warned = True
-                logger.warning(
-                    "%s has several keys that equal %.100s in this release, so a lookup finds only "
-                    "one of them, and a copy of the dict loses the others",
-                    table.store_name,
-                    name,
-                )
-
-    def find(self, key: Any, name: str) -> str:
-        """The name of the item whose key equals `key`, or `name` if there is none."""
-        table = self.table
-        canonical = table.names.canonical(key)
-        self._complete()
-        # A command that may block lists in `looks` what should wake it. The item may arrive in any
-        # spelling, so we add `table.key`, which stands for any change to the machine.
-        if table.transaction.looks is not None:
-            table.transaction.looks.append(table.key)
-
-        # The command may have set the item under a spelling that it asked for earlier. Neither the
-        # store nor the overlay has that name yet, so we remember all that it has asked for.
-        asked = self.asked.setdefault(canonical, {canonical})
-        asked.add(name)
-        if table.overlay is not None and table.overlay.items:
-            self._follow(table.overlay)
-            asked.update(self._in_flight.get(canonical, ()))
-        # If several spellings exist, `min` makes every node choose the same one.
-        return min(filter(table.has, asked.union(self._names.get(canonical, ()))), default=name)

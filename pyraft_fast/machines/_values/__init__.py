@@ -13,13 +13,17 @@ annotation becomes a graph of *codecs*, one for each type in it:
 Each such pass is given a `Purpose`, whose flags say where the value goes and how strictly it is
 checked. Start reading at `value_type`, through which other packages use all this.
 
-    building the graph    tree, hints, records, constraints, limits
-    the codecs            codecs/, rare_codecs, members, revised
-    their helpers         purpose, plain, leaves, hooks, iterators
-    pydantic              models, model_codecs, foreign, foreign_records, pydantic_internals
-    facts about a type    traits, places, immutable, fingerprinted
-    classes that change   stored, unknown_fields, walk
-    reporting losses      readback, differences, equality, notices, growth, messages
+    the interface         value_type, conversions/
+    building the graph    building/, hints, constraints, limits
+    record classes        records, record_classes, record_checks, hooks
+    the codecs            codecs/, rare_codecs, tagged, pseudo_scalar, members, two_formats
+    their helpers         purpose, plain, standard_values, times, iterators
+    pydantic              models, validation, model_codecs, foreign, foreign_records,
+                          pydantic_internals
+    facts about a type    traits/, places, immutable, fingerprinted
+    classes that change   stored, unknown_fields, rewriting, walk, enum_translation, enum_fallbacks
+    reporting losses      readback, differences, undeclared_attributes, equality, notices, growth,
+                          messages
     calls                 arguments, answer
     a machine's dicts     table, dict_views (here, because codecs must recognize them)
 
@@ -37,10 +41,11 @@ These rules always hold:
 
 These words recur:
 
-- A *form* is a `ValueType`, and a *hint* is an annotation.
+- A *hint* is an annotation. Its `ValueType` has the graph in `root`, and facts about it in
+  `traits`. `keep` encodes a value for the state, and `fetch` decodes it.
 - A *record* is a class with named fields, such as a dataclass, or an instance of one. A *model*
   is a record of pydantic's. A *hook* is a method like `__post_init__` or `model_post_init`.
-- A *leaf* or *scalar* is a value without parts, such as a number or a date.
+- A *scalar* is a value such as a number or a date. Containers and records are *compound*.
 - A *word* is one argument of a command as it travels. Redis clients send text, and Python
   callers, who are called *typed*, send data.
 - A *generated* default comes from the program's factory, such as `uuid4`, and may differ each
@@ -49,7 +54,6 @@ These words recur:
 - A *table* is a dict of a machine, whose items are stored one by one.
 - A *tag* is a name in the data that says which alternative of a union they belong to.
 - A *foreign* type, such as `Path`, is one that we leave to pydantic, which writes it as JSON data.
-  A codec's flag `is_foreign` is wider: it marks any type that msgspec could not decode by itself.
 - A *limit* or *constraint* is a condition in an annotation, such as `Gt(0)`. `codec.bare` is a
   codec without its limits.
 - `Stored(name="old")` in an annotation lets a renamed field keep its *stored name*. Its new name is
@@ -58,13 +62,13 @@ These words recur:
 - A *schema* describes a machine's types. The cluster keeps it in the *catalog*, to check new
   releases against it.
 - The cluster's *level* says which formats all nodes know. *Legacy* means the rules below level 7,
-  which are those of release 0.6. *Former* means the formats of release 0.8.
+  which are those of release 0.6.
 
 Besides `lower` and `lift`, every codec has these methods:
 
     write, read   do the same, but straight to and from msgpack, which is faster
     fits          says whether a value certainly has the declared classes throughout
-    children      returns the codecs of its direct parts
+    children      returns the codecs of the types directly inside it
     walk(seen)    yields itself and all codecs inside it, skipping those in the set `seen`
 
 A union's codec has its alternatives in `members`. A record's has `fields`, which are pairs of a

@@ -37,11 +37,11 @@ class Answer(AwaitableCall[R_co]):
     Errors are raised. The command runs even if nobody waits for it; an error is then logged.
     """
 
-    __slots__ = ("_form", "_is_awaited", "future")
+    __slots__ = ("_is_awaited", "_value_type", "future")
 
-    def __init__(self, future: Future, form: ValueType) -> None:
+    def __init__(self, future: Future, value_type: ValueType) -> None:
         self.future = future
-        self._form = form
+        self._value_type = value_type
         self._is_awaited = False
 
     def __del__(self) -> None:
@@ -108,13 +108,13 @@ class Answer(AwaitableCall[R_co]):
     def _take(self, answer: Any) -> R_co:
         """Decode the result. Raises WrongAnswer if it does not fit the declared return type."""
         try:
-            return self._form.take(answer)  # type: ignore[no-any-return]
+            return self._value_type.take(answer)  # type: ignore[no-any-return]
         except msgspec.ValidationError as error:
             if type(answer) is PackedAnswer:
                 answer = unpack_plain(answer.data)
             raise WrongAnswer(
                 f"{_name(self.future)} ran, but it returned {answer!r:.100} and is declared to "
-                f"return {self._form.title} ({explained(error)}); correct its annotation"
+                f"return {self._value_type.title} ({explained(error)}); correct its annotation"
             ) from None
 
 
@@ -128,14 +128,14 @@ class AnswerInRollout(Answer[R_co]):
 
     __slots__ = ("packages",)
 
-    def __init__(self, packages: set[str], future: Future, form: ValueType) -> None:
-        super().__init__(future, form)
+    def __init__(self, packages: set[str], future: Future, value_type: ValueType) -> None:
+        super().__init__(future, value_type)
         self.packages = packages
 
     def _adapt(self, error: BaseException) -> None:
         # A HandlerError wraps the exception that the program's code has raised.
         cause = error.__cause__ if isinstance(error, HandlerError) else None
-        kind = type(error if cause is None else cause)
+        error_class = type(error if cause is None else cause)
 
         # Find the program's other classes of that name. The classes that we combine at run time
         # have the same name and module, and must not be combined again. They are recognized by
@@ -143,25 +143,29 @@ class AnswerInRollout(Answer[R_co]):
         alike = {
             cls
             for cls in subclasses_of(Exception)
-            if cls.__qualname__ == kind.__qualname__
+            if cls.__qualname__ == error_class.__qualname__
             and "wire" not in vars(cls)
             and cls.__module__.partition(".")[0] in self.packages
             and not isinstance(error, cls)
         }
 
-        if alike and kind.__module__.partition(".")[0] in self.packages:
+        if alike and error_class.__module__.partition(".")[0] in self.packages:
             with contextlib.suppress(TypeError):  # Python cannot combine every set of classes
                 object.__setattr__(
-                    error, "__class__", _joined(cast(Any, type(error)), frozenset(alike))
+                    error, "__class__", _combined_class(cast(Any, type(error)), frozenset(alike))
                 )
 
 
 @lru_cache(maxsize=256)
-def _joined(kind: Any, others: frozenset[type]) -> type:
-    """Return a subclass of `kind` and of all `others`, which has the name of `kind`."""
-    members = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+def _combined_class(error_class: Any, others: frozenset[type]) -> type:
+    """Return a subclass of `error_class` and of all `others`, which keeps its name."""
+    members = {"__module__": error_class.__module__, "__qualname__": error_class.__qualname__}
     # Defining `wire` marks the class as combined, so that `_adapt` skips it.
-    return type(kind.__name__, (kind, *others), members | {"wire": getattr(kind, "wire", None)})
+    return type(
+        error_class.__name__,
+        (error_class, *others),
+        members | {"wire": getattr(error_class, "wire", None)},
+    )
 
 
 class WrongAnswer(HandlerError, msgspec.ValidationError):

@@ -1,3 +1,3 @@
 from pyraft_fast.machines._values.value_type cimport ValueType
 
-cdef _read(ValueType form, word, is_typed, notes)
+cdef _read(ValueType value_type, word, is_typed, notes)

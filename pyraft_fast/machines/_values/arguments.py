@@ -18,19 +18,15 @@ from typing import Any
 
 import msgspec
 
+from pyraft_fast.machines._values.conversions.words import PREPARED
 from pyraft_fast.machines._values.messages import misfit
 from pyraft_fast.machines._values.plain import decode, encode
-from pyraft_fast.machines._values.purpose import (
-    ARGUMENT,
-    NEW_ARGUMENT,
-    NEW_TEXT,
-    Purpose,
-)
+from pyraft_fast.machines._values.purpose import ARGUMENT, NEW_ARGUMENT, NEW_TEXT, Purpose
 from pyraft_fast.machines._values.unknown_fields import UnknownFields
-from pyraft_fast.machines._values.value_type import PREPARED, ValueType
+from pyraft_fast.machines._values.value_type import ValueType
 
 
-def reading(form: ValueType, what: str) -> Callable[..., Any]:
+def reading(value_type: ValueType, what: str) -> Callable[..., Any]:
     """Return a function that reads one word, and raises CommandError if it does not fit.
 
     `what` names the parameter in that error. If the function is given the purpose `notes`, it
@@ -39,26 +35,28 @@ def reading(form: ValueType, what: str) -> Callable[..., Any]:
 
     def read(word: Any, is_typed: bool = False, notes: Purpose | None = None) -> Any:
         try:
-            return _read(form, word, is_typed, notes)
+            return _read(value_type, word, is_typed, notes)
         except (msgspec.DecodeError, ValueError) as error:
-            raise misfit(form.title, what, word, None if form.is_simple else error) from None
+            raise misfit(
+                value_type.title, what, word, None if value_type.is_simple else error
+            ) from None
 
     return read
 
 
-def _read(form: ValueType, word: Any, is_typed: bool, notes: Purpose | None) -> Any:
+def _read(value_type: ValueType, word: Any, is_typed: bool, notes: Purpose | None) -> Any:
     if notes is None:
-        return form.read(word, is_typed)
-    return form.parse(word, notes)
+        return value_type.read(word, is_typed)
+    return value_type.parse(word, notes)
 
 
 def keeping_unknown(
-    read: Callable[..., Any], form: ValueType, note: Callable[..., None]
+    read: Callable[..., Any], value_type: ValueType, note: Callable[..., None]
 ) -> Callable[..., Any]:
     """Wrap a function from `reading`, so that it reports unknown fields.
 
     A Python caller of a newer release may send fields that our class lacks. We then call
-    `note(form, data, value)`, so that they are kept if the write stores the record.
+    `note(value_type, data, value)`, so that they are kept if the write stores the record.
     """
     notes = ARGUMENT.noting()  # it can be reused, since a node runs one write at a time
 
@@ -68,7 +66,7 @@ def keeping_unknown(
         notes.has_unknown = False
         value = read(word, True, notes)
         if notes.has_unknown:
-            note(form, form.data_in(word), value)
+            note(value_type, value_type.data_in(word), value)
         return value
 
     return read_noting
@@ -91,11 +89,11 @@ class _ThreadNotes(threading.local):
 class ArgumentIntake:
     """Validates and completes the arguments of one parameter. `what` names it in errors."""
 
-    def __init__(self, form: ValueType, what: str) -> None:
-        self._form = form
+    def __init__(self, value_type: ValueType, what: str) -> None:
+        self._value_type = value_type
         self._what = what
-        self._is_checked = form.has_limits or form.traits.has_validators
-        self._has_hooks = any(record.post_init for record in form.traits.records)
+        self._is_checked = value_type.has_limits or value_type.traits.has_validators
+        self._has_hooks = any(record.post_init for record in value_type.traits.records)
         self._notes = _ThreadNotes()
         self.has_checks = self._is_checked or self._has_hooks
 
@@ -105,14 +103,14 @@ class ArgumentIntake:
 
     def _parse(self, word: Any, purpose: Purpose) -> Any:
         try:
-            return self._form.parse(word, purpose)
+            return self._value_type.parse(word, purpose)
         except (msgspec.DecodeError, ValueError) as error:
-            raise misfit(self._form.title, self._what, word, error) from None
+            raise misfit(self._value_type.title, self._what, word, error) from None
 
     def prepare(self, word: Any, is_typed: bool) -> Any:
         """Check a word, and return the word to log in its place. Raises CommandError."""
-        form = self._form
-        if form.is_prepared(word):  # its command has blocked, and is now submitted again
+        value_type = self._value_type
+        if value_type.is_prepared(word):  # its command has blocked, and is now submitted again
             return word
         if not self.may_vary(word, is_typed):
             if self._is_checked:
@@ -126,23 +124,27 @@ class ArgumentIntake:
         value = self._parse(word, notes if is_typed else NEW_TEXT)
         try:
             # The flag keeps the names of time zones, which only a prepared word can carry.
-            data = form.plain(value, not form.traits.takes_bytes)
+            data = value_type.plain(value, not value_type.traits.takes_bytes)
             if notes.has_unknown:
                 unknown = UnknownFields()
-                unknown.note(form, form.data_in(word), value)
-                data = unknown.restore(None, form, decode(encode(data)), value)
+                unknown.note(value_type, value_type.data_in(word), value)
+                data = unknown.restore(None, value_type, decode(encode(data)), value)
 
             # A prepared word is msgpack behind the prefix PREPARED. If the type takes bytes, a real
             # argument could begin like that. Such a type gets an ordinary word, in which times keep
             # only their offsets, and not the names of their zones.
-            return form.word_with(data) if form.traits.takes_bytes else PREPARED + encode(data)
+            return (
+                value_type.word_with(data)
+                if value_type.traits.takes_bytes
+                else PREPARED + encode(data)
+            )
         except (TypeError, ValueError, OverflowError) as error:
-            raise misfit(form.title, self._what, word, error) from None
+            raise misfit(value_type.title, self._what, word, error) from None
 
     def may_vary(self, word: Any, is_typed: bool) -> bool:
         """Whether another node, or a second reading, could make another value of a word."""
-        form = self._form
-        if form.traits.has_validators:
+        value_type = self._value_type
+        if value_type.traits.has_validators:
             return True
         # A hook may set a field to the time of day. It cannot change a Python caller's record,
         # which has been through the hook already: the node runs it only on a copy.
@@ -151,13 +153,17 @@ class ArgumentIntake:
 
         # A time in a named zone, such as Europe/Paris, must be prepared too. Earlier releases of
         # pyraft-fast could not read it from an ordinary word in the log.
-        return form.lacks_generated(word) or form.names_zone(word)
+        return value_type.lacks_generated(word) or value_type.names_zone(word)
 
 
-def intake_of(form: ValueType, what: str) -> ArgumentIntake | None:
+def intake_of(value_type: ValueType, what: str) -> ArgumentIntake | None:
     """A parameter's intake, or None if reading a word is all it needs."""
-    intake = ArgumentIntake(form, what)
-    return intake if intake.has_checks or form.has_generated or form.traits.has_zones else None
+    intake = ArgumentIntake(value_type, what)
+    return (
+        intake
+        if intake.has_checks or value_type.has_generated or value_type.traits.has_zones
+        else None
+    )
 
 
 class CallIntake:

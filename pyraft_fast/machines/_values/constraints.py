@@ -4,8 +4,8 @@ A *limit*, such as `gt=0`, only accepts or refuses a value. A *validator* of pyd
 replace it. Arguments go through both. Values that a write stores are held to the limits alone,
 since a validator need not accept its own result.
 
-Each object in the metadata is called a *note* here. Those that none of msgspec, annotated-types and
-pydantic understands are ignored.
+Each object in the metadata is called a *marker* here. Those that none of msgspec, annotated-types
+and pydantic understands are ignored.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin
 
 from msgspec import UNSET, ValidationError
 
-from pyraft_fast.machines._values import models, pydantic_internals
+from pyraft_fast.machines._values import models, pydantic_internals, validation
 from pyraft_fast.machines._values.hints import underlying
 from pyraft_fast.machines._values.limits import RULES, Limit
 from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
@@ -37,23 +37,25 @@ def check_of(
 ) -> Check | None:
     """Return the check for an annotation's metadata, or None if they constrain nothing.
 
-    It covers the value as a whole, since its parts have checks of their own. `default` is that of a
-    pydantic field. It always passes, since pydantic does not normally validate defaults either.
-    `regex_engine` is None, unless pydantic is to judge the limits: then it names the engine for
-    their patterns.
+    It covers the value as a whole, since its elements have checks of their own. `default` is that
+    of a pydantic field. It always passes, since pydantic does not normally validate defaults
+    either. `regex_engine` is None, unless pydantic is to judge the limits: then it names the engine
+    for their patterns.
     """
-    notes = list(_flattened(metadata))
+    markers = list(_flattened(metadata))
     checks = []
 
-    # pydantic takes over all notes but msgspec's, which it does not know.
-    if is_argument and has_validator(notes):
-        checks.append(_validator(hint, [note for note in notes if _library(note) != "msgspec"]))
-        notes = [note for note in notes if _library(note) == "msgspec"]
+    # pydantic takes over all markers but msgspec's, which it does not know.
+    if is_argument and has_validator(markers):
+        checks.append(
+            _validator(hint, [marker for marker in markers if _library(marker) != "msgspec"])
+        )
+        markers = [marker for marker in markers if _library(marker) == "msgspec"]
 
-    checks += [limit.check for limit in _limits(notes, regex_engine)]
-    for note in notes:
-        if type(note).__name__ == "Predicate":  # of annotated-types, which may not be installed
-            checks.append(partial(_predicate, note.func))
+    checks += [limit.check for limit in _limits(markers, regex_engine)]
+    for marker in markers:
+        if type(marker).__name__ == "Predicate":  # of annotated-types, which may not be installed
+            checks.append(partial(_predicate, marker.func))
     return partial(_all, checks, default) if checks else None
 
 
@@ -62,16 +64,16 @@ def bounds_of(metadata: Iterable[Any]) -> dict[str, Any]:
     return {limit.name: limit.bound for limit in _limits(list(_flattened(metadata)), None)}
 
 
-def _limits(notes: list[Any], regex_engine: str | None) -> list[Limit]:
-    """Collect the limits in the notes. All three libraries use the same attribute names."""
+def _limits(markers: list[Any], regex_engine: str | None) -> list[Limit]:
+    """Collect the limits in the markers. All three libraries use the same attribute names."""
     limits: list[Limit] = []
     of_pydantic: dict[str, Limit] = {}  # a later one replaces an earlier one of the same name
-    for note in notes:
+    for marker in markers:
         for name in RULES:
-            bound = getattr(note, name, None)
+            bound = getattr(marker, name, None)
             if bound is None:
                 continue
-            if regex_engine is None or _library(note) == "msgspec":
+            if regex_engine is None or _library(marker) == "msgspec":
                 limits.append(Limit(name, bound))
             else:
                 of_pydantic[name] = Limit(name, bound, regex_engine)
@@ -80,9 +82,9 @@ def _limits(notes: list[Any], regex_engine: str | None) -> list[Limit]:
 
 def converts(metadata: Iterable[Any]) -> bool:
     """Whether pydantic may change a value after it has checked the limits, as with `to_upper`."""
-    for note in _flattened(metadata):
-        changes_case = getattr(note, "to_upper", None) or getattr(note, "to_lower", None)
-        if changes_case or type(note).__name__.endswith("Validator"):
+    for marker in _flattened(metadata):
+        changes_case = getattr(marker, "to_upper", None) or getattr(marker, "to_lower", None)
+        if changes_case or type(marker).__name__.endswith("Validator"):
             return True
     return False
 
@@ -117,39 +119,41 @@ def attrs_check(cls: Any) -> Check | None:
 
 def annotate(hint: Any, metadata: Iterable[Any]) -> Any:
     """A type with this metadata."""
-    parts = (hint, *metadata)
-    return Annotated[parts]
+    arguments = (hint, *metadata)
+    return Annotated[arguments]
 
 
-def _library(note: Any) -> str:
-    return type(note).__module__.partition(".")[0]
+def _library(marker: Any) -> str:
+    return type(marker).__module__.partition(".")[0]
 
 
 def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
-    """Yield the notes that we understand, including those inside a pydantic `Field(...)`."""
-    for note in metadata:
-        if type(note).__name__ == "FieldInfo" or hasattr(note, "from_annotation"):  # or a subclass
-            yield from _flattened(note.metadata)
-        elif _library(note) in LIBRARIES or hasattr(note, "__get_pydantic_core_schema__"):
-            yield note
+    """Yield the markers that we understand, including those inside a pydantic `Field(...)`."""
+    for marker in metadata:
+        if type(marker).__name__ == "FieldInfo" or hasattr(
+            marker, "from_annotation"
+        ):  # or a subclass
+            yield from _flattened(marker.metadata)
+        elif _library(marker) in LIBRARIES or hasattr(marker, "__get_pydantic_core_schema__"):
+            yield marker
 
 
 def is_converted(cls: Any, name: str, info: Any) -> bool:
     """Whether a pydantic field has a validator, whose result need not meet the field's limits.
 
-    `tree` drops the limits on such a field as a whole, under legacy rules too. `converts` is a
+    The builder drops the limits on such a field as a whole, under legacy rules too. `converts` is a
     similar test for any annotation in a model, such as that of a list's elements. It sees only the
     metadata, and so no `@field_validator`. Where only `converts` holds, legacy rules still check
     the limits.
     """
     validators = pydantic_internals.decorators_of(cls).field_validators.values()
     is_named = any({name, "*"} & {*validator.info.fields} for validator in validators)
-    return is_named or any(type(note).__name__.endswith("Validator") for note in info.metadata)
+    return is_named or any(type(marker).__name__.endswith("Validator") for marker in info.metadata)
 
 
 def _validator(hint: Any, metadata: list[Any]) -> Check:
-    """pydantic's check of the outermost type alone: the parts have checks of their own."""
-    # For a container or a record, pydantic gets a type without parts, or their validators would run
+    """pydantic's check of the outermost type alone: inner types have checks of their own."""
+    # For a container or a record, pydantic gets no inner types, or their validators would run
     # a second time.
     outer = get_origin(hint) or hint
     if outer in COLLECTIONS or outer in MAPPINGS:
@@ -157,9 +161,11 @@ def _validator(hint: Any, metadata: list[Any]) -> Check:
     elif models.is_record(outer):
         hint = Any
     else:
-        # A leaf has been lifted already, but its validator may expect text. `parsed` tries both.
-        return partial(models.parsed, models.adapter(annotate(hint, metadata)))
-    return partial(models.run_validator, models.adapter(annotate(hint, metadata)).validate_python)
+        # A scalar has been lifted already, but its validator may expect text. `parsed` tries both.
+        return partial(validation.parsed, models.adapter(annotate(hint, metadata)))
+    return partial(
+        validation.run_validator, models.adapter(annotate(hint, metadata)).validate_python
+    )
 
 
 def _classes(hint: Any) -> Any:

@@ -4,7 +4,7 @@ A loop decodes one item at a time, and forgets those that the command has neithe
 kept. So a search through a million items does not hold them all. `_loop` has the exceptions.
 
 `table` and `_mapping` are a `_state.tables.StoredDict`. It stores each item under a *name*, which
-is the text of its key. `table.names` and `table.form` are the types of its keys and values, and
+is the text of its key. `table.key_form` and `table.form` are the types of its keys and values, and
 with `has_str_keys` the keys are strings, and so are their own names. We set `is_iterated` and
 `has_read_items` to tell it how the running command has used it.
 """
@@ -38,7 +38,7 @@ class ViewedTable(Protocol):
     resizes: int  # changes whenever the table gains or loses a key
 
     # These three are `ValueType`s. That class is built on the codecs, which import this module.
-    names: Any
+    key_form: Any
     form: Any
     value_codec: Any  # the variant of `form` that stores values at the cluster's level
 
@@ -120,7 +120,7 @@ class TableItems(TableValues, ItemsView[Any, Any]):
         table.has_read_items = True
         # Simple keys, such as ints, are converted directly. Others go through `read_key`, which
         # raises TryAgain if another release has stored a key that we cannot read.
-        key_of = table.names.key if table.names.is_simple else table.read_key
+        key_of = table.key_form.key if table.key_form.is_simple else table.read_key
         return _loop(table, backwards, str if table.has_str_keys else key_of)
 
 
@@ -149,8 +149,9 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     keeps_all = keeps_all or (table.is_incomplete and table.overlay is not None)
 
     table.is_iterated = True
-    # `Loop` looks inside the record `classes`, and takes the `leaves` for immutable.
-    return Loop(table, names, key_of, None if keeps_all else form.classes, form.traits.leaves)
+    return Loop(
+        table, names, key_of, None if keeps_all else form.classes, form.traits.immutable_classes
+    )
 
 
 def skipping_removed(table: ViewedTable, keys: Iterator[Any]) -> Iterator[Any]:

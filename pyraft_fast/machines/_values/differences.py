@@ -18,36 +18,28 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from datetime import datetime
 from decimal import Decimal
 from enum import Enum, auto
-from functools import lru_cache
 from types import ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 from uuid import UUID
 
 from msgspec import UNSET
 
-from pyraft_fast.machines._values import leaves, models, pydantic_internals, records
+from pyraft_fast.machines._values import models, records, standard_values, times
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.table import Table
+from pyraft_fast.machines._values.undeclared_attributes import undeclared_attributes
 
 ATOMS: Final = frozenset({str, int, float, bool, bytes, Decimal, UUID, type(None)})
 SEQUENCES: Final = (list, tuple, deque)
 ABSENT: Final = object()
-# Python's and pydantic's own attributes of an instance.
-BOOKKEEPING: Final = (
-    "__dict__",
-    "__weakref__",
-    "__orig_class__",
-    pydantic_internals.PREFIX,
-    "_attrs_",
-)
 
-# The class and the name of the innermost field around a part, if there is one.
+# The class and the name of the innermost field around a value, if there is one.
 Owner: TypeAlias = tuple[type, str] | None
 
 
 class Change(Enum):
-    """The way in which a part of a value has changed."""
+    """The way in which a value has changed."""
 
     CLASS = auto()
     VALUE = auto()
@@ -58,7 +50,7 @@ class Change(Enum):
 
 
 class Difference(NamedTuple):
-    """One part that has changed. `given` or `back` may be ABSENT."""
+    """One inner value that has changed. `given` or `back` may be ABSENT."""
 
     change: Change
     owner: Owner
@@ -69,9 +61,10 @@ class Difference(NamedTuple):
 class Comparison:
     """Compares two values when it is created, and holds the results.
 
-    `differences` lists the parts that have changed. `attributes` has the attributes of the records
-    in `given` that are not fields. `conversions` has the pairs of classes of which one became the
-    other. With `counts_set`, which is for arguments, models must also agree on `model_fields_set`.
+    `differences` lists the inner values that have changed. `attributes` has the attributes of the
+    records in `given` that are not fields. `conversions` has the pairs of classes of which one
+    became the other. With `counts_set`, which is for arguments, models must also agree on
+    `model_fields_set`.
     """
 
     def __init__(self, given: Any, back: Any, counts_set: bool = False) -> None:
@@ -112,27 +105,27 @@ class Comparison:
         self.differences.append(Difference(change, owner, given, back))
 
     def _compare(self, given: Any, back: Any, owner: Owner) -> None:
-        kind: Any = type(given)
+        cls: Any = type(given)
         if given is back or id(given) in self._fields:
             return
         if type(given) is not type(back):
             self._compare_converted(given, back, owner)
-        elif kind in ATOMS:
+        elif cls in ATOMS:
             if given != back and given == given:  # NaN equals nothing
                 self._note(Change.VALUE, owner, given, back)
-        elif kind is datetime:
-            self._compare_leaves(given, back, owner)
-        elif records.attribute_fields(kind) is not None:  # None for named tuples and TypedDicts
+        elif cls is datetime:
+            self._compare_scalars(given, back, owner)
+        elif records.attribute_fields(cls) is not None:  # None for named tuples and TypedDicts
             self._compare_records(given, back)
         elif isinstance(given, Mapping):
             self._compare_entries(given, back, owner)
         elif isinstance(given, (*SEQUENCES, set, frozenset)):
             self._compare_items(given, back, owner)
         else:
-            self._compare_leaves(given, back, owner)
+            self._compare_scalars(given, back, owner)
 
     def _is_new(self, given: Any) -> bool:
-        """Whether an object with parts comes for the first time. Attributes may form cycles."""
+        """Whether a compound object comes for the first time. Attributes may form cycles."""
         is_new = id(given) not in self._seen
         self._seen[id(given)] = given
         return is_new
@@ -148,15 +141,15 @@ class Comparison:
         if isinstance(given, Table | TableKeys | TableValues):
             return
         # Any two enums pass. The codec translates `v1.State.PAID` to `v2.State.PAID` on purpose,
-        # and `leaves.own_member` has refused a member that would become an unrelated one.
+        # and `translate_member` has refused a member that would become an unrelated one.
         if isinstance(given, Enum) and isinstance(back, Enum):
             return
         # The type declares an iterator, and comparing its items would use it up.
         if isinstance(back, Iterator):
             return
 
-        has_parts = isinstance(given, (dict, *SEQUENCES)) or models.is_record(type(given))
-        if has_parts and models.is_record(type(back)):
+        may_become_record = isinstance(given, (dict, *SEQUENCES)) or models.is_record(type(given))
+        if may_become_record and models.is_record(type(back)):
             self._compare_with_record(given, back)
         elif isinstance(given, Mapping) and isinstance(back, Mapping):
             if not isinstance(back, type(given)):  # a dict may become a Counter, but not vice versa
@@ -166,7 +159,7 @@ class Comparison:
             if type(given) is not list:  # a list may stand for any declared sequence
                 self._note(Change.CLASS, owner, given, back)
             self._compare_items(given, back, owner)
-        elif _is_equivalent(leaves.standard(given), back):
+        elif _is_equivalent(standard_values.standard(given), back):
             self._compare_zones(given, back, owner)
         else:
             self._note(Change.CLASS, owner, given, back)
@@ -188,13 +181,13 @@ class Comparison:
 
         # A key may be msgspec's name for a field, pydantic's alias, or the name in a
         # `Stored(name=...)`. These three lines map each of them to the attribute.
-        own = {field.stored_name: field.name for field in fields}
-        own |= {alias: name for name, alias in models.aliases_of(cls).items()}
-        own |= records.stated_names(cls)
+        attribute_names = {field.stored_name: field.name for field in fields}
+        attribute_names |= {alias: name for name, alias in models.aliases_of(cls).items()}
+        attribute_names |= records.stated_names(cls)
         tags = "@type", getattr(getattr(cls, "__struct_config__", None), "tag_field", None)
 
         for key, item in entries.items():
-            name = str(key) if hasattr(record, str(key)) else own.get(key)
+            name = str(key) if hasattr(record, str(key)) else attribute_names.get(key)
             if name is not None:
                 self._compare(item, getattr(record, name, ABSENT), (cls, name))
             elif key not in tags:
@@ -203,8 +196,9 @@ class Comparison:
     def _compare_records(self, given: Any, back: Any) -> None:
         """Compare the fields of two records of one class, and collect their other attributes."""
         cls: Any = type(given)
-        # pyraft-fast's own records are skipped. A `Timer`, for example, does not declare the types
-        # of its call's arguments, so a record among them is meant to come back as a dict.
+        # pyraft-fast's attribute_names records are skipped. A `Timer`, for example, does not
+        # declare the types of its call's arguments, so a record among them is meant to come back as
+        # a dict.
         if not self._is_new(given) or cls.__module__.startswith("pyraft_fast."):
             return
 
@@ -220,7 +214,7 @@ class Comparison:
         if is_model and self._counts_set and given.model_fields_set != back.model_fields_set:
             self._note(Change.FIELDS_SET, (cls, "model_fields_set"), given, back)
 
-        ours, theirs = _attributes(given), _attributes(back)
+        ours, theirs = undeclared_attributes(given), undeclared_attributes(back)
         for name in ours | theirs:
             pair = ours.get(name, ABSENT), theirs.get(name, ABSENT)
             self._undeclared.append(Difference(Change.ATTRIBUTE, (cls, name), *pair))
@@ -254,7 +248,7 @@ class Comparison:
         for item, other in _pairs(given, back):
             self._compare(item, other, owner)
 
-    def _compare_leaves(self, given: Any, back: Any, owner: Owner) -> None:
+    def _compare_scalars(self, given: Any, back: Any, owner: Owner) -> None:
         """Compare two objects of one class that is neither a record nor a container."""
         if isinstance(given, datetime) and given.utcoffset() is not None:
             # We subtract, because `==` is always false across zones during the hour that repeats
@@ -276,7 +270,9 @@ class Comparison:
             is_equal = is_same(given, back)  # like `==`, but copes with NaN and numpy's arrays
         else:
             if self._is_new(given):
-                self._compare_entries(_attributes(given), _attributes(back), owner)
+                self._compare_entries(
+                    undeclared_attributes(given), undeclared_attributes(back), owner
+                )
             return
 
         if is_equal:
@@ -287,13 +283,13 @@ class Comparison:
     def _compare_zones(self, given: Any, back: Any, owner: Owner) -> None:
         if not (isinstance(given, datetime) and isinstance(back, datetime)):
             return
-        has_lost_name = leaves.has_named_zone(given) and not leaves.has_named_zone(back)
+        has_lost_name = times.has_named_zone(given) and not times.has_named_zone(back)
         if has_lost_name or given.utcoffset() != back.utcoffset():
             self._note(Change.ZONE, owner, given, back)
 
 
 def _is_equivalent(given: Any, back: Any) -> bool:
-    """Whether leaves of different classes are equal, like 1 and 1.0, or a member and its value."""
+    """Whether scalars of different classes are equal, like 1 and 1.0, or a member and its value."""
     # None never counts as an enum's member whose value is None, nor True as 1.
     if given is None or (type(given) is bool) != (type(back) is bool):
         return False
@@ -314,38 +310,3 @@ def _pairs(given: Any, back: Any) -> Iterable[tuple[Any, Any]]:
     pairs = [(item, members.pop(item)) for item in given if item in back]
     changed = sorted((item for item in given if item not in back), key=str)
     return [*pairs, *zip(changed, sorted(members, key=str), strict=True)]
-
-
-def _attributes(value: Any) -> dict[str, Any]:
-    """An instance's attributes besides its fields, its caches and the constants of its class."""
-    cls: Any = type(value)
-    fields = records.attribute_fields(cls) or ()
-    found = {name: getattr(value, name) for name in _other_slots(cls) if hasattr(value, name)}
-    for name, item in getattr(value, "__dict__", {}).items():
-        if name in fields or name.startswith(BOOKKEEPING):
-            continue
-        shared = inspect.getattr_static(cls, name, ABSENT)
-        # A descriptor such as `cached_property` can compute the value again. A method has `__get__`
-        # too, but an attribute that hides one is no cache.
-        is_cached = hasattr(shared, "__get__") and not inspect.isfunction(shared)
-        if not is_cached and shared is not item:
-            found[name] = item
-    if models.is_model(cls):
-        found.update(models.private_of(value))
-    return found
-
-
-@lru_cache(maxsize=4096)
-def _other_slots(cls: Any) -> list[str]:
-    """Return the names in a class's `__slots__` that are not fields."""
-    if hasattr(cls, "__attrs_attrs__"):  # attrs uses such slots for cached properties
-        return []
-    fields = records.attribute_fields(cls) or ()
-    return [
-        name
-        for base in cls.__mro__
-        for name, member in vars(base).items()
-        if inspect.ismemberdescriptor(member)
-        and name not in fields
-        and not name.startswith(BOOKKEEPING)
-    ]

@@ -21,7 +21,7 @@ def is_same(value: Any, back: Any, may_parse: bool = False) -> bool:
     """Like `==`, but NaN equals itself, and objects without `__eq__` count by their attributes.
 
     With `may_parse`, plain data may come back as another class, as "/srv" does for a `Path`. That
-    extends to the parts of containers, but not to the fields of records.
+    extends to the elements of containers, but not to the fields of records.
     """
     if value is back:
         return True

@@ -16,36 +16,42 @@ from functools import lru_cache
 from typing import Any
 
 import msgspec
-from msgspec import inspect as kinds
+from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.value_type import ValueType
 
 
 @lru_cache(maxsize=1024)
-def decoder_of(form: ValueType) -> Any:
+def decoder_of(value_type: ValueType) -> Any:
     """msgspec's own decoder for a type, or None if it has none."""
     with contextlib.suppress(TypeError):
-        if not form.traits.is_foreign:
-            return msgspec.msgpack.Decoder(form.kind, strict=not form.traits.has_sets).decode
+        if not value_type.traits.is_unknown_to_msgspec:
+            return msgspec.msgpack.Decoder(
+                value_type.kind, strict=not value_type.traits.has_sets
+            ).decode
     return None
 
 
 @lru_cache(maxsize=1024)
-def fingerprinted(form: ValueType) -> list[type]:
+def fingerprinted(value_type: ValueType) -> list[type]:
     """The classes in a type that count in the fingerprint of a command."""
-    if decoder_of(form) is None:
-        return [*form.classes]
-    return [part.cls for part in _parts(kinds.type_info(form.kind), set()) if hasattr(part, "cls")]
+    if decoder_of(value_type) is None:
+        return [*value_type.classes]
+    return [
+        child.cls
+        for child in _walk(msgspec_types.type_info(value_type.kind), set())
+        if hasattr(child, "cls")
+    ]
 
 
-def _parts(kind: Any, seen: set[Any]) -> Iterator[Any]:
+def _walk(info: Any, seen: set[Any]) -> Iterator[Any]:
     """Yield a `msgspec.inspect` type and all types inside it. Each class comes once."""
-    if getattr(kind, "cls", None) in seen:
+    if getattr(info, "cls", None) in seen:
         return
-    if hasattr(kind, "cls"):
-        seen.add(kind.cls)
-    yield kind
-    inner = [getattr(kind, name, None) for name in ("item_type", "key_type", "value_type")]
-    inner += [*getattr(kind, "types", ()), *getattr(kind, "item_types", ())]
-    for part in filter(None, [*inner, *(field.type for field in getattr(kind, "fields", ()))]):
-        yield from _parts(part, seen)
+    if hasattr(info, "cls"):
+        seen.add(info.cls)
+    yield info
+    inner = [getattr(info, name, None) for name in ("item_type", "key_type", "value_type")]
+    inner += [*getattr(info, "types", ()), *getattr(info, "item_types", ())]
+    for child in filter(None, [*inner, *(field.type for field in getattr(info, "fields", ()))]):
+        yield from _walk(child, seen)

@@ -1,15 +1,12 @@
 """The codec of types that only pydantic knows, such as `Path`, `HttpUrl` or a custom class.
 
-We cannot see the parts of such a *foreign* type, so pydantic writes and reads it as a whole. Two of
+We cannot see inside such a *foreign* type, so pydantic writes and reads it as a whole. Two of
 our promises need extra work then. Stored values are read back, to prove them unchanged. And if
 the type has records inside, we search its data for fields of other releases, which pydantic would
-drop. `purpose.carrier`, an `UnknownFields`, holds those between loading and storing.
+drop. `purpose.unknown_fields` holds those between loading and storing.
 
-`find_records(data, written, value, ...)` does that search. It compares the data with those that
-this release writes for the same value, and yields a codec, the data and the object of each record.
-Keys that were not written again count as unknown. The carrier's `lifted` remembers them for an
-object, and its `lowered` adds them to that object's new data. A TypedDict is a plain dict at run
-time, so in a type that contains one, the search takes every dict for a record.
+`find_records` does that search, and yields a codec, the data and the object of each record. A key
+counts as unknown if this release does not write it for the same value.
 
 A pass with `is_legacy` must store and refuse exactly as release 0.6 does. So it has weaker checks,
 does not make a list of an `Iterable` before writing it, and leaves reading an enum to pydantic.
@@ -23,53 +20,24 @@ from enum import Enum
 from typing import Any, Final, TypeAlias, get_args, get_origin
 
 from msgspec import ValidationError
-from msgspec import inspect as kinds
 
 from pyraft_fast._output.redaction import MASK
-from pyraft_fast.machines._values import models, notices
-from pyraft_fast.machines._values.codecs import Scalar
+from pyraft_fast.machines._values import models, notices, validation
 from pyraft_fast.machines._values.equality import is_comparable, is_same
 from pyraft_fast.machines._values.foreign_records import ForeignRecord, find_records
 from pyraft_fast.machines._values.immutable import is_immutable
 from pyraft_fast.machines._values.iterators import listed
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import plain
-from pyraft_fast.machines._values.purpose import INSPECT, Purpose
+from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.purpose import INSPECT, Purpose, UnknownFieldsKeeper
 
 RECORD_SCHEMAS: Final = ("model", "dataclass", "typed-dict")
 # The occurrences of one unknown field: the data of each record that has it, and its value there.
-FieldPlaces: TypeAlias = list[tuple[dict[str, Any], Any]]
+Occurrences: TypeAlias = list[tuple[dict[str, Any], Any]]
 
 
-class Custom(Scalar):
-    """A type that msgspec does not know. Unions, keys and indexes treat it as a leaf.
-
-    This is the base of `Foreign`, of `Members` for unusual enums, and of `Revised` for types such
-    as `Iterable`. `place` names the annotation in warnings, and with `is_optional` the type also
-    allows None.
-    """
-
-    def __init__(self, cls: Any, place: notices.Place, is_optional: bool) -> None:
-        super().__init__(str | None if is_optional else str)
-        self.cls = cls
-        self.place = place
-        self.is_optional = is_optional
-        self.is_foreign = True
-
-        # Most classes with their own pydantic schema, like `HttpUrl`, are written as strings, and
-        # the catalog records them as `str`. `self.is_text` marks these, and is unrelated to
-        # `purpose.is_text`. pydantic's `Json` may hold any data. For it and all other types, we
-        # replace the `str` in `infos`, which describes the type for the catalog.
-        self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
-        if not self.is_text:
-            self.infos[0] = kinds.CustomType(cls)
-
-    def or_none(self) -> Custom:
-        """The codec for this type or None."""
-        raise NotImplementedError
-
-
-class Foreign(Custom):
+class Foreign(PseudoScalar):
     """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data.
 
     Its serializer runs at every store, and its validator at every load. Either may change a value,
@@ -102,9 +70,9 @@ class Foreign(Custom):
         self.is_mutable_hashable = not (self.is_mutable or is_immutable(cls))
 
         # pydantic's schema tells us whether there are records or iterators inside.
-        parts = [*models.schema_parts(self._adapter.core_schema)]
-        types = [part.get("type") for part in parts]
-        records = [part for part in parts if part.get("type") in RECORD_SCHEMAS]
+        nodes = [*models.schema_nodes(self._adapter.core_schema)]
+        types = [node.get("type") for node in nodes]
+        records = [node for node in nodes if node.get("type") in RECORD_SCHEMAS]
         self.classes: set[type] = {record.get("cls", dict) for record in records}
         self.has_records = bool(records)
         self._has_typed_dicts = "typed-dict" in types
@@ -137,41 +105,43 @@ class Foreign(Custom):
 
         if self.has_records and purpose.is_stored and purpose.warns:
             notices.warn_unchecked_records(self.place, title_of(self.cls))
-        if self.has_records and purpose.carrier is not None:
-            return self._with_unknown(value, data, purpose)
+        if self.has_records and purpose.unknown_fields is not None:
+            return self._with_unknown(value, data, purpose.unknown_fields, purpose)
         return data
 
-    def _with_unknown(self, value: Any, data: Any, purpose: Purpose) -> Any:
+    def _with_unknown(
+        self, value: Any, data: Any, keeper: UnknownFieldsKeeper, purpose: Purpose
+    ) -> Any:
         """Return the data with the unknown fields put back, except those that change the value.
 
         Suppose that `title` was renamed, and a validator copies an old `title` into `subject`.
         `title` looks unknown, since pydantic does not write it. If we kept it, each load would
         overwrite the current `subject` with it.
         """
-        # The carrier adds the fields to this copy. `data` stays as pydantic has written it, so
+        # `lowered` adds the fields to this copy. `data` stays as pydantic has written it, so
         # `unknown_in` returns just the additions.
-        whole = plain(data)
-        added: dict[tuple[type, str], FieldPlaces] = {}  # by class and name
-        for codec, fields, record in find_records(whole, data, value, self._has_typed_dicts):
-            purpose.carrier.lowered(codec, record, fields)
+        extended = plain(data)
+        added: dict[tuple[type, str], Occurrences] = {}  # by class and name
+        for codec, fields, record in find_records(extended, data, value, self._has_typed_dicts):
+            keeper.lowered(codec, record, fields)
             for name, item in codec.unknown_in(fields).items():
                 added.setdefault((codec.cls, name), []).append((fields, item))
         if not added:
             return data
 
         expected = self._value_of(plain(data), purpose)
-        if self._reads_as(whole, expected, purpose):
-            return whole
+        if self._reads_as(extended, expected, purpose):
+            return extended
 
         # Some field changes the value. To find it, take all out, and put them back one by one.
-        for (_, name), places in added.items():
-            _remove_field(name, places)
-        for (_, name), places in added.items():
-            for fields, item in places:
+        for (_, name), occurrences in added.items():
+            _remove_field(name, occurrences)
+        for (_, name), occurrences in added.items():
+            for fields, item in occurrences:
                 fields[name] = item
-            if not self._reads_as(whole, expected, purpose):
-                _remove_field(name, places)
-        return whole
+            if not self._reads_as(extended, expected, purpose):
+                _remove_field(name, occurrences)
+        return extended
 
     def _reads_as(self, data: Any, expected: Any, purpose: Purpose) -> bool:
         """Whether pydantic makes the value `expected` of these data."""
@@ -197,8 +167,8 @@ class Foreign(Custom):
         """Return a value's data. Secrets are in the clear, unless an operator inspects them."""
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
             return MASK if purpose is INSPECT else plain(value.get_secret_value())
-        # This is raw input, such as the text of an `HttpUrl`, which has the form of data already.
-        if type(value) is str and self.is_text:
+        # This is raw input, such as the text of an `HttpUrl`, which is data already.
+        if type(value) is str and self.is_string:
             return value
         return self.written(value, purpose.is_shown)
 
@@ -233,12 +203,12 @@ class Foreign(Custom):
                 return
 
         # In a list or a dict, each secret or model would get a codec of ours, which preserves it.
-        advice = ": declare a list or a dict" if _hides_parts(self.cls) else ""
+        advice = ": declare a list or a dict" if _has_lossy_elements(self.cls) else ""
         raise _changed(value, back, advice)
 
     def _is_input_for(self, value: Any, back: Any, purpose: Purpose) -> bool:
         """Whether a value has yet to be parsed, like a text for an `HttpUrl`."""
-        has_other_class = self.is_text and type(value) is not type(back)
+        has_other_class = self.is_string and type(value) is not type(back)
         if has_other_class and isinstance(self._data_of(value, purpose), str | bytes):
             return True
         # The state accepts no other raw input. Arguments and answers may be any plain data: with
@@ -249,7 +219,7 @@ class Foreign(Custom):
 
     def _check_as_legacy(self, value: Any, data: Any, purpose: Purpose) -> None:
         """Refuse what release 0.6 refuses, which compares no texts and no secrets."""
-        if hasattr(value, "get_secret_value") or (self.is_text and type(data) is str):
+        if hasattr(value, "get_secret_value") or (self.is_string and type(data) is str):
             if purpose.is_strict:
                 self._value_of(data, purpose)
         elif purpose.is_stored:
@@ -266,15 +236,15 @@ class Foreign(Custom):
     def _note_unknown(self, data: Any, value: Any, purpose: Purpose) -> None:
         """Tell the purpose of the fields that the data have, and this release would not write."""
         written = self._rewritten(data, value)
-        # Equal data have no unknown fields. A carrier must learn of their records all the same, or
-        # it would take them for new ones, which may inherit the unknown fields of others.
-        if purpose.carrier is None and written == data:
+        # Equal data have no unknown fields. `unknown_fields` must learn of their records all the
+        # same, or it would take them for new ones, which may inherit the unknown fields of others.
+        if purpose.unknown_fields is None and written == data:
             return
         for codec, fields, record in find_records(data, written, value, self._has_typed_dicts):
             unknown = codec.unknown_in(fields)
             purpose.has_unknown |= bool(unknown)
-            if purpose.carrier is not None:
-                purpose.carrier.lifted(codec, record, unknown)
+            if purpose.unknown_fields is not None:
+                purpose.unknown_fields.lifted(codec, record, unknown)
 
     def _value_of(self, data: Any, purpose: Purpose) -> Any:
         """Return the value that data stand for, without taking notes. Raises ValidationError."""
@@ -282,7 +252,7 @@ class Foreign(Custom):
             return self._enum_members[repr(data)]
         value = self._validated(data)
         if self._is_iterable and value is not None:  # a loop would use up pydantic's iterator
-            return models.run_validator(list, value)
+            return validation.run_validator(list, value)
         return value
 
     def _validated(self, data: Any) -> Any:
@@ -292,16 +262,18 @@ class Foreign(Custom):
         if self._literals and repr(data) in self._literals:
             return self._literals[repr(data)]
 
-        # A Redis client sends a value with parts as JSON text. But `[a]` may also be a real string,
+        # A Redis client sends a container as JSON text. But `[a]` may also be a real string,
         # such as a path, so we first try the text as it is.
         is_json = type(data) is str and data.startswith(("[", "{"))
         if not (is_json and self._is_iterator):  # pydantic would iterate over its characters
-            with contextlib.suppress(Exception):  # a validator may raise anything for a wrong form
+            with contextlib.suppress(
+                Exception
+            ):  # a validator may raise anything for unexpected input
                 return self._adapter.validate_python(data)
         if is_json:
-            return models.run_validator(self._adapter.validate_json, data)
+            return validation.run_validator(self._adapter.validate_json, data)
         # Only in JSON mode does a strict type accept its JSON data, such as the text of a date.
-        return models.validated(self._adapter, data)
+        return validation.validated(self._adapter, data)
 
 
 def foreign_or_none(hint: Any, place: notices.Place) -> Foreign | None:
@@ -312,8 +284,8 @@ def foreign_or_none(hint: Any, place: notices.Place) -> Foreign | None:
         return None
 
 
-def _remove_field(name: str, places: FieldPlaces) -> None:
-    for fields, _ in places:
+def _remove_field(name: str, occurrences: Occurrences) -> None:
+    for fields, _ in occurrences:
         del fields[name]
 
 
@@ -321,10 +293,10 @@ def _changed(value: Any, back: Any, advice: str = "") -> TypeError:
     return TypeError(f"{value!r:.100} would come back as {back!r:.100}{advice}")
 
 
-def _hides_parts(hint: Any) -> bool:
+def _has_lossy_elements(hint: Any) -> bool:
     """Whether a container holds secrets, or models that pydantic does not write as they are."""
     for arg in get_args(hint):
-        if hasattr(arg, "get_secret_value") or _hides_parts(arg):
+        if hasattr(arg, "get_secret_value") or _has_lossy_elements(arg):
             return True
         if isinstance(arg, type) and models.has_own_output(arg):
             return True

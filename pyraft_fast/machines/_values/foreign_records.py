@@ -54,23 +54,23 @@ def find_records(
         with contextlib.suppress(DecodeError):
             data = from_json(data)
 
-    parts: dict[Any, Any] = {}  # by their key or position in the data
+    children: dict[Any, Any] = {}  # by their key or position in the data
     if type(data) is dict and type(written) is dict:
         is_record = models.is_model(type(value)) or dataclasses.is_dataclass(value)
         if is_record or (has_typed_dicts and type(value) is dict):
             yield ForeignRecord(type(value), written), data, value
         if is_record:
             names = names_by_alias(type(value))
-            parts = {alias: getattr(value, name, None) for alias, name in names.items()}
+            children = {alias: getattr(value, name, None) for alias, name in names.items()}
         elif isinstance(value, Mapping) and len(value) == len(written):
             # pydantic has turned the keys into text, so we pair the entries by position.
-            parts = dict(zip(written, value.values(), strict=True))
-        parts = {key: part for key, part in parts.items() if key in data and key in written}
+            children = dict(zip(written, value.values(), strict=True))
+        children = {key: child for key, child in children.items() if key in data and key in written}
     elif type(data) is list and type(written) is list and isinstance(value, Sequence):
-        parts = dict(enumerate(value)) if len(data) == len(written) == len(value) else {}
+        children = dict(enumerate(value)) if len(data) == len(written) == len(value) else {}
 
-    for key, part in parts.items():
-        yield from find_records(data[key], written[key], part, has_typed_dicts)
+    for key, child in children.items():
+        yield from find_records(data[key], written[key], child, has_typed_dicts)
 
 
 def names_by_alias(cls: type) -> dict[str, str]:

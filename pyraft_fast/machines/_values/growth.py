@@ -12,8 +12,8 @@ from typing import Any, Final, get_args
 
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._values import models, records
+from pyraft_fast.machines._values.conversions.state import ITEM_BYTES_MAX
 from pyraft_fast.machines._values.messages import title_of
-from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX
 
 logger = get_logger(__name__)
 
@@ -21,29 +21,29 @@ LARGE_BYTES_MIN: Final = 64 * 1024  # about 800 rows, and a millisecond for each
 ELEMENTS_MIN: Final = 20  # with fewer, the elements are large rather than many
 
 
-def warn_if_long(place: str, name: str, value: Any, kind: Any, key_title: str | None) -> bool:
+def warn_if_long(place: str, name: str, value: Any, declared: Any, key_title: str | None) -> bool:
     """Warn if a value is a long collection, or has one as a field. Returns whether it warned.
 
-    `value` has the type `kind`, and is the machine's field `name`. If it is an item of the dict
+    `value` has the type `declared`, and is the machine's field `name`. If it is an item of the dict
     `name` instead, `key_title` is the type of that dict's keys. `place` names the value in the
     warning.
     """
-    parts = {name: (value, kind)}
+    candidates = {name: (value, declared)}
     if models.is_record(type(value)):
         hints = records.hints_of(type(value))
-        parts = {field: (getattr(value, field, None), hint) for field, hint in hints.items()}
+        candidates = {field: (getattr(value, field, None), hint) for field, hint in hints.items()}
 
-    for field, (part, hint) in parts.items():
-        if isinstance(part, list | tuple | deque | set | frozenset | dict):
-            if len(part) < ELEMENTS_MIN:
+    for field, (content, hint) in candidates.items():
+        if isinstance(content, list | tuple | deque | set | frozenset | dict):
+            if len(content) < ELEMENTS_MIN:
                 continue
             logger.warning(
                 "%s holds %d elements in one value. Each change rewrites them all, and is refused "
                 "past %s bytes. A dict of the machine stores each item by itself: declare `%s`",
                 place,
-                len(part),
+                len(content),
                 f"{ITEM_BYTES_MAX:,}",
-                f"{field}: {_dict_for(part, hint, key_title)}",
+                f"{field}: {_dict_for(content, hint, key_title)}",
             )
             return True
     return False

@@ -26,7 +26,7 @@ from typing import (
     get_type_hints,
 )
 
-from pyraft_fast.machines._values.leaves import real_class
+from pyraft_fast.machines._values.times import real_class
 
 # The classes, functions and aliases in whose modules a name is looked up, nearest first.
 Scope: TypeAlias = tuple[Any, ...]
@@ -36,10 +36,10 @@ COMPARED_DEPTH_MAX: Final = 24  # two aliases that contain themselves could be c
 
 
 class Resolved(NamedTuple):
-    """An annotation whose outermost part is a type, and the scope of the names inside it.
+    """An annotation that is resolved at its outermost level, and the scope of the names inside it.
 
     The flags say whether a quoted name, or an alias with arguments, has led to it. Release 0.8 may
-    store such types differently, so `tree` needs to know.
+    store such types differently, so the builder needs to know.
     """
 
     hint: Any
@@ -147,8 +147,9 @@ def scope_of(cls: type, attribute: str) -> Scope:
 def is_same_type(one: Resolved, other: Resolved, depth: int = 0) -> bool:
     """Whether two annotations stand for the same type, and are stored in the same way.
 
-    `tree` asks this to notice that an alias contains itself, as in `Json = int | list["Json"]`.
-    Quotes make no difference, except directly around an alternative of a union.
+    The builder asks this to notice that an alias contains itself, as in
+    `Json = int | list["Json"]`. Quotes make no difference, except directly around an alternative of
+    a union.
     """
     if one.hint == other.hint:
         return True

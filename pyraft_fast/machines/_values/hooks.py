@@ -8,9 +8,9 @@ But the hook has had its effect on the fields before they were stored. If it add
 must not do so again at each load. So we undo its edits to the fields. That happens in place, which
 leaves all references to those objects valid.
 
-`tree` calls `rebuilder` once for each class, and the codec calls its result at each load. A model's
-codec then calls `derive_private`. `new_object` and `ModelMaker` create an instance from its fields
-without `__init__`. `new_object_with` is faster, since it takes over the given dict.
+The builder calls `rebuilder` once for each class, and the codec calls its result at each load. A
+model's codec then calls `derive_private`. `new_object` and `ModelMaker` create an instance from its
+fields without `__init__`. `new_object_with` is faster, since it takes over the given dict.
 """
 
 from __future__ import annotations
@@ -34,14 +34,16 @@ from pyraft_fast._native._records import ModelMaker, new_object, new_object_with
 from pyraft_fast.machines._values import models, pydantic_internals
 from pyraft_fast.machines._values.equality import is_same
 from pyraft_fast.machines._values.notices import warn_underived
+from pyraft_fast.machines._values.record_classes import (
+    has_fields_in_dict,
+    post_init_of,
+    takes_init_vars,
+)
 from pyraft_fast.machines._values.records import (
     attribute_fields,
     fields_in,
     force_field,
-    has_fields_in_dict,
     list_fields,
-    post_init_of,
-    takes_init_vars,
 )
 
 IMMUTABLE: Final = frozenset(
@@ -191,38 +193,38 @@ class FieldBackup:
                 self._opaque.append((name, copy.deepcopy(value)))
 
     def _save(self, value: Any) -> bool:
-        """Back up a value and all its parts.
+        """Back up a value and all objects inside it.
 
-        Returns False if it has a part that we cannot restore in place, such as a numpy array.
+        Returns False if it has an object that we cannot restore in place, such as a numpy array.
         """
         is_known = True
         pending = [value]
         while pending:
-            part = pending.pop()
-            kind: Any = type(part)
-            if kind in IMMUTABLE or id(part) in self._seen:
+            current = pending.pop()
+            cls: Any = type(current)
+            if cls in IMMUTABLE or id(current) in self._seen:
                 continue
-            self._seen.add(id(part))
+            self._seen.add(id(current))
 
-            if (names := attribute_fields(kind)) is not None:
+            if (names := attribute_fields(cls)) is not None:
                 fields = {}
                 for name in names:
-                    item = fields[name] = getattr(part, name, UNSET)
+                    item = fields[name] = getattr(current, name, UNSET)
                     if type(item) not in IMMUTABLE:
                         pending.append(item)
-                self._records.append((part, fields))
+                self._records.append((current, fields))
                 # The first test quickly skips plain classes, since models have a metaclass.
-                if type(kind) is not type and models.is_model(kind):
-                    pending.extend([getattr(part, name) for name in models.OTHER_CONTENTS])
-            elif isinstance(part, dict):
-                self._containers.append((part, dict(part)))
-                pending.extend(part.values())
-            elif isinstance(part, (list, set, bytearray, deque)):
-                self._containers.append((part, list(part)))
-                pending.extend(part)
-            elif isinstance(part, (tuple, frozenset)):
-                pending.extend(part)
-            elif not isinstance(part, Enum):
+                if type(cls) is not type and models.is_model(cls):
+                    pending.extend([getattr(current, name) for name in models.OTHER_CONTENTS])
+            elif isinstance(current, dict):
+                self._containers.append((current, dict(current)))
+                pending.extend(current.values())
+            elif isinstance(current, (list, set, bytearray, deque)):
+                self._containers.append((current, list(current)))
+                pending.extend(current)
+            elif isinstance(current, (tuple, frozenset)):
+                pending.extend(current)
+            elif not isinstance(current, Enum):
                 is_known = False
         return is_known
 

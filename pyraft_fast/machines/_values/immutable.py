@@ -15,7 +15,9 @@ IMMUTABLE: Final = {
     "builtins": {"complex"},
     "fractions": {"Fraction"},
     "ipaddress": {
-        f"IPv{version}{kind}" for version in "46" for kind in ("Address", "Interface", "Network")
+        f"IPv{version}{suffix}"
+        for version in "46"
+        for suffix in ("Address", "Interface", "Network")
     },
     "pathlib": {"Path", "PosixPath", "PurePath", "PurePosixPath", "PureWindowsPath"},
     "pydantic": {"AnyHttpUrl", "AnyUrl", "ByteSize", "HttpUrl", "SecretBytes", "SecretStr"},

@@ -32,24 +32,24 @@ def drained(value: Any) -> Any:
 
     Its containers and records are changed in place, or they would be left with empty iterators.
     """
-    kind: Any = type(value)
-    if kind in ATOMS:
+    cls: Any = type(value)
+    if cls in ATOMS:
         return value
     if isinstance(value, dict | list | deque):
         for at, item in [*(value.items() if isinstance(value, dict) else enumerate(value))]:
             if (items := drained(item)) is not item:
                 value[at] = items
     elif isinstance(value, tuple):
-        parts = [*map(drained, value)]
-        if any(part is not item for part, item in zip(parts, value, strict=True)):
-            return tuple.__new__(kind, parts)
-    elif models.is_model(kind):
+        elements = [*map(drained, value)]
+        if any(element is not item for element, item in zip(elements, value, strict=True)):
+            return tuple.__new__(cls, elements)
+    elif models.is_model(cls):
         drained(vars(value))
-    elif (names := records.attribute_fields(kind)) is not None:
+    elif (names := records.attribute_fields(cls)) is not None:
         for name in names:
             item = getattr(value, name, None)
             if (items := drained(item)) is not item:
                 records.force_field(value, name, items)
-    elif isinstance(value, Iterator) and not models.is_custom(kind):
+    elif isinstance(value, Iterator) and not models.is_custom(cls):
         return drained(listed(value))
     return value

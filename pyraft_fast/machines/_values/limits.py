@@ -18,6 +18,7 @@ from typing import Annotated, Any, Final
 
 from msgspec import ValidationError
 
+# The first match counts, so `datetime` must come before its base class, `date`.
 LIMITED_CLASSES: Final = (str, int, float, Decimal, datetime, date, time, timedelta)
 
 
@@ -73,13 +74,13 @@ class Limit:
             raise ValidationError(f"expected {self._wanted.format(self.bound)}")
         return value
 
-    def _test_for(self, kind: type) -> Callable[[Any], Any]:
-        """Build the function that tells whether a value of the class `kind` meets the limit.
+    def _test_for(self, value_class: type) -> Callable[[Any], Any]:
+        """Build the function that tells whether a value of the class `value_class` meets the limit.
 
         pydantic is told only of the standard base class, so that none of the program's validators
         runs.
         """
-        standard = next((cls for cls in LIMITED_CLASSES if issubclass(kind, cls)), None)
+        standard = next((cls for cls in LIMITED_CLASSES if issubclass(value_class, cls)), None)
         # `tz` is msgspec's limit, which pydantic's `Field` lacks.
         if self._regex_engine is not None and standard is not None and self.name != "tz":
             import pydantic

@@ -13,13 +13,14 @@ from typing import Any, get_args
 import msgspec
 
 from pyraft_fast.machines._values import notices
-from pyraft_fast.machines._values.foreign import Custom, foreign_or_none
+from pyraft_fast.machines._values.foreign import foreign_or_none
 from pyraft_fast.machines._values.messages import title_of
 from pyraft_fast.machines._values.plain import from_json, plain, to_json
+from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.purpose import Purpose
 
 
-class Members(Custom):
+class Members(PseudoScalar):
     """A member is stored as the JSON data of its value, such as "0.19" for a Decimal.
 
     Release 0.8 left these types to pydantic, whose spelling is kept where it differs, as for bytes.
@@ -28,9 +29,9 @@ class Members(Custom):
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
         super().__init__(cls, place, is_optional)
-        self._former = foreign_or_none(cls, place)  # pydantic's codec, if it has one
+        self._pydantic_codec = foreign_or_none(cls, place)  # pydantic's codec, if it has one
         self.values: list[Any] = []  # for schemas: in our spelling, which needs no pydantic
-        self.names: dict[str, Any] = {}  # the same, for the members of enums
+        self.names: dict[str, Any] = {}  # an enum's entries of `values`, by name
         self._by_json: dict[str, Any] = {}
         self._data: dict[tuple[type, Any], Any] = {}  # with the class, since True equals 1
         for member in get_args(cls) or cls:  # the values of a `Literal`, or an enum's members
@@ -41,7 +42,7 @@ class Members(Custom):
     def _add(self, member: Any) -> None:
         """Register a member. We write pydantic's spelling if there is one, and read both."""
         own = _data_of(member)
-        written = own if self._former is None else self._former.written(member)
+        written = own if self._pydantic_codec is None else self._pydantic_codec.written(member)
         for data in own, written:
             if self._by_json.setdefault(to_json(data), member) is not member:
                 raise TypeError(f"two members of {title_of(self.cls)} look alike once stored")
@@ -73,13 +74,13 @@ class Members(Custom):
                 is_match = member.value == value
             if is_match:
                 return plain(data)
-        if self._former is None:
+        if self._pydantic_codec is None:
             raise TypeError(f"{value!r:.100} is not a member of {title_of(self.cls)}")
-        return self._former.lower(value, purpose)
+        return self._pydantic_codec.lower(value, purpose)
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if data is None and self.is_optional:
-            return self._by_json.get("null")  # a member may have that value
+            return self._by_json.get("null")  # None, unless a member has the same data
 
         # Data may be lists or dicts, which have no hash, so they are looked up by their JSON.
         with suppress(KeyError, TypeError):
@@ -88,10 +89,10 @@ class Members(Custom):
             with suppress(KeyError, msgspec.DecodeError):
                 return self._by_json[to_json(from_json(data))]
 
-        if self._former is None:
+        if self._pydantic_codec is None:
             raise msgspec.ValidationError(f"Invalid enum value {data!r:.100}")
         # pydantic may know further spellings, which release 0.8 accepts too.
-        return self._former.lift(data, purpose)
+        return self._pydantic_codec.lift(data, purpose)
 
 
 def _data_of(member: Any) -> Any:

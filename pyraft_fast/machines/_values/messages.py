@@ -10,10 +10,10 @@ from pyraft_fast.errors import CommandError, text_of
 PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "object": "dict"}
 
 
-def title_of(kind: Any) -> str:
+def title_of(hint: Any) -> str:
     """Return a type's name as a program writes it: `list[Order]` for `list[shop.Order]`."""
     # Remove the wrapper in "<class 'int'>", and prefixes such as "shop." and "make.<locals>.".
-    return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(kind)).replace("NoneType", "None")
+    return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(hint)).replace("NoneType", "None")
 
 
 def explained(error: BaseException) -> str:

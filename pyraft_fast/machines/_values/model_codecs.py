@@ -20,7 +20,7 @@ A model's instance is recognized by the entry GIVEN in its data, which carries i
     lift_extras     after an instance has been made from its fields
 
 To rebuild an instance, we lift its fields with INNER_ARGUMENT, which checks no limits. Then
-`models.check` runs the validators on a copy of the whole, and raises if they refuse it.
+`validation.check` runs the validators on a copy of the whole, and raises if they refuse it.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ from functools import cached_property, reduce
 from typing import Any
 
 import msgspec
-from msgspec import inspect as kinds
+from msgspec import inspect as msgspec_types
 
-from pyraft_fast.machines._values import hooks, models, pydantic_internals
+from pyraft_fast.machines._values import hooks, models, pydantic_internals, validation
 from pyraft_fast.machines._values.codecs import (
     GIVEN,
     TAG,
@@ -78,7 +78,7 @@ class PydanticCodec(RecordCodec):
 
         fields = purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)
         model = self.make(fields)
-        models.check(model, fields)
+        validation.check(model, fields)
         return model
 
     def _validated(self, data: Any) -> Any:
@@ -93,7 +93,7 @@ class PydanticCodec(RecordCodec):
                 # spells the value as a Redis client would, which pydantic can read.
                 if field.missing is not msgspec.UNSET and _is_needed(self.cls, field.name):
                     data.setdefault(field.name, plain(codec.lower(field.missing, SHOW)))
-        return models.validated(pydantic_internals.validator_of(self.cls), data)
+        return validation.validated(pydantic_internals.validator_of(self.cls), data)
 
 
 def _is_needed(cls: Any, name: str) -> bool:
@@ -104,7 +104,9 @@ def _lacks_none(codec: Codec) -> bool:
     """Whether None does not fit a type."""
     members = getattr(codec, "members", [codec])
     scalars = [member for member in members if isinstance(member, Scalar)]
-    return not any(scalar.allows(kinds.NoneType, kinds.AnyType) for scalar in scalars)
+    return not any(
+        scalar.allows(msgspec_types.NoneType, msgspec_types.AnyType) for scalar in scalars
+    )
 
 
 class Model(PydanticCodec):
@@ -160,7 +162,7 @@ class Model(PydanticCodec):
         model = self.lift_extras(
             self.make(purpose.lift_as(INNER_ARGUMENT, self.lift_fields, data)), data
         )
-        models.check(model, {**vars(model), **(model.model_extra or {})})
+        validation.check(model, {**vars(model), **(model.model_extra or {})})
         return model
 
     def lift_extras(self, model: Any, data: dict[str, Any]) -> Any:
@@ -204,5 +206,5 @@ class ModelChoice(Choice):
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if purpose.is_argument and type(data) is dict and TAG not in data:
-            return models.validated(self._validator, data)
+            return validation.validated(self._validator, data)
         return Choice.lift(self, data, purpose)

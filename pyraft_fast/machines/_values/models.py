@@ -1,14 +1,11 @@
-"""Support for pydantic, which is imported only if a program uses it.
+"""Answers questions about pydantic's classes, mostly without importing pydantic.
 
-Most functions answer questions about its classes, without importing it. `validated`, `parsed` and
-`check` run its validators, and `run_validator` translates their errors. The hard case is `check`,
-which validates an instance that has been validated before.
+It is an optional dependency, so we recognize its classes by their attributes and modules.
 
-A *root* model is pydantic's `RootModel`. It has the one field "root", and its input is that field's
-bare value, and not a dict. A *core schema* is pydantic's description of a type, as nested dicts.
-
-An *extra* field is an undeclared one, which a model with `extra="allow"` keeps. A field is *set* if
-it was passed or assigned, as opposed to having taken its default.
+A *core schema* is pydantic's description of a type, as nested dicts. A *root* model is its
+`RootModel`, whose input is a bare value and not a dict. An *extra* field is an undeclared one,
+which a model with `extra="allow"` keeps. A field is *set* if it was passed or assigned, and has not
+just taken its default.
 """
 
 from __future__ import annotations
@@ -16,9 +13,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import sys
-from collections.abc import Collection, Iterator
-from contextlib import suppress
-from copy import deepcopy
+from collections.abc import Iterator
 from datetime import date, datetime
 from enum import Enum
 from functools import lru_cache, partial
@@ -29,7 +24,6 @@ import msgspec
 from pyraft_fast.machines._values import pydantic_internals
 from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET, PRIVATE, is_root
 
-BY_NAME_VERSION: Final = (2, 11)  # the first that can validate by field names in place of aliases
 # These classes only validate: their values have a standard type.
 STANDARD_TYPES: Final = {
     "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
@@ -62,7 +56,7 @@ def is_base_model(cls: Any) -> bool:
 
 
 def is_record(cls: Any) -> bool:
-    """Whether `cls` has named fields; see `records`."""
+    """Whether `cls` has named fields, whichever library declares them."""
     return isinstance(cls, type) and (
         dataclasses.is_dataclass(cls)
         or issubclass(cls, msgspec.Struct)
@@ -113,7 +107,7 @@ def shared_adapter(hint: Any) -> Any:
 
 @lru_cache(maxsize=256)
 def _shared_adapter(hint: Any, spelling: str) -> Any:
-    """`spelling` is part of the cache's key, since `int | str` equals `str | int`."""
+    """`spelling` is node of the cache's key, since `int | str` equals `str | int`."""
     return adapter(hint)
 
 
@@ -183,23 +177,23 @@ def has_own_output(cls: Any) -> bool:
 
 @lru_cache(maxsize=1024)
 def _has_own_output(cls: Any) -> bool:
-    parts = schema_parts(pydantic_internals.core_schema_of(cls)) if is_validated(cls) else ()
-    return any(part.get(key) for part in parts for key in OUTPUT_KEYS)
+    nodes = schema_nodes(pydantic_internals.core_schema_of(cls)) if is_validated(cls) else ()
+    return any(node.get(key) for node in nodes for key in OUTPUT_KEYS)
 
 
-def schema_parts(schema: Any) -> Iterator[dict[Any, Any]]:
+def schema_nodes(schema: Any) -> Iterator[dict[Any, Any]]:
     """All dicts in a core schema, each once."""
     pending = [schema]
     seen: set[int] = set()
-    for part in pending:
-        if id(part) in seen:
+    for node in pending:
+        if id(node) in seen:
             continue
-        seen.add(id(part))
-        if isinstance(part, dict):
-            yield part
-            pending += part.values()
-        elif isinstance(part, list | tuple):
-            pending += part
+        seen.add(id(node))
+        if isinstance(node, dict):
+            yield node
+            pending += node.values()
+        elif isinstance(node, list | tuple):
+            pending += node
 
 
 def output_of(value: Any) -> Any:
@@ -211,44 +205,6 @@ def output_of(value: Any) -> Any:
         return write(mode="json")
     except ValueError:  # JSON has no binary data
         return write(fallback=str)
-
-
-def validated(validator: Any, data: Any) -> Any:
-    """The value that pydantic makes of a client's JSON. Raises msgspec's ValidationError."""
-    import pydantic_core
-
-    return run_validator(validator.validate_json, pydantic_core.to_json(data))
-
-
-def check(value: Any, fields: dict[str, Any]) -> None:
-    """Run the validators of a model on a copy of its fields. Raises msgspec's ValidationError.
-
-    A validator need not accept its own result: `Base64Bytes` turns b"YWI=" into b"ab". Such a field
-    passes if pydantic can read what it writes for it, as Python objects or as JSON.
-    """
-    cls, infos = type(value), fields_of(type(value))
-
-    # pydantic does not validate a default, and a validator may ask which fields are set.
-    defaults = {name for name in infos.keys() & fields if is_default(infos[name], fields[name])}
-    unset = defaults - getattr(value, FIELDS_SET, set())
-    try:
-        _validate(cls, fields, unset)
-    except Exception as error:
-        # In a model that was loaded from the state, all fields count as set. So try again without
-        # any that have their default, and then with the failing ones as pydantic writes them.
-        with suppress(Exception):
-            return _validate(cls, fields, defaults)
-        with suppress(Exception):
-            return _validate(cls, fields | _as_written(value, error, "python"), defaults)
-        try:
-            return _validate(cls, fields | _as_written(value, error, "json"), defaults)
-        except msgspec.ValidationError:
-            # If a validator crashed the first time, this proper refusal is the better error.
-            if not isinstance(error, msgspec.ValidationError):
-                raise
-        except Exception:  # the first error says more
-            pass
-        raise  # the first error
 
 
 def is_default(info: Any, value: Any) -> bool:
@@ -278,94 +234,3 @@ def has_own_hook(cls: Any) -> bool:
     while getattr(hook, "__name__", "") == "wrapped_model_post_init":
         hook = inspect.getclosurevars(hook).nonlocals["original_model_post_init"]
     return bool(hook.__module__.partition(".")[0] != "pydantic")
-
-
-def parsed(adapter: Any, value: Any) -> Any:
-    """Validate a leaf of an argument, or its JSON data if the validator crashes on the leaf.
-
-    Our codec has already made an object such as a datetime, but the validator may expect the text.
-    """
-    try:
-        return run_validator(adapter.validate_python, value)
-    except (TypeError, AttributeError):  # as from `BeforeValidator(datetime.fromisoformat)`
-        data = adapter.dump_python(value, mode="json", round_trip=True, warnings=False)
-    result = run_validator(adapter.validate_python, _with_secrets(data, value))
-    # Prefer the original to an equal result, which has lost the name of its time zone in JSON.
-    is_unchanged = type(result) is type(value) and result == value
-    return value if is_unchanged else result
-
-
-def _with_secrets(data: Any, value: Any) -> Any:
-    """JSON data with the secrets of their value, in place of the asterisks that pydantic writes."""
-    if hasattr(value, "get_secret_value"):
-        return value.get_secret_value()
-    if isinstance(data, dict) and isinstance(value, dict) and len(data) == len(value):
-        return dict(zip(data, map(_with_secrets, data.values(), value.values()), strict=True))
-    if isinstance(data, list) and isinstance(value, Collection) and len(data) == len(value):
-        return [*map(_with_secrets, data, value)]
-    return data
-
-
-def _as_written(value: Any, error: Exception, mode: str) -> dict[str, Any]:
-    """Serialize the fields that a validation error names, or all if it names none."""
-    serializer = pydantic_internals.serializer_of(value)
-    write = partial(serializer.to_python, value, by_alias=False, round_trip=True, warnings=False)
-    written = write()
-    if mode == "json":
-        written = _with_secrets(write(mode="json"), written)
-    if is_root(type(value)):
-        return {"root": written}
-
-    # `run_validator` has raised `error` while it handled pydantic's, which lists the fields.
-    problems: Any = getattr(error.__context__, "errors", list)()
-    names = {problem["loc"][0] for problem in problems if problem["loc"]} & written.keys()
-    return {name: written[name] for name in names or written}
-
-
-def _validate(cls: Any, fields: dict[str, Any], omitted: set[str]) -> None:
-    """Validate a copy of the fields that are not `omitted`, and discard the result."""
-    # A root model's only field is its whole input, and so cannot be left out.
-    if not is_root(cls):
-        fields = {name: field for name, field in fields.items() if name not in omitted}
-    # Strict mode would refuse a dict for a dataclass, and the JSON data that `check` falls back on.
-    validate = partial(pydantic_internals.validator_of(cls).validate_python, strict=False)
-
-    version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
-    if version < BY_NAME_VERSION:
-        run_validator(validate, _input(cls, _by_alias(cls, fields)))
-        return
-
-    try:
-        run_validator(partial(validate, by_name=True, by_alias=False), _input(cls, fields))
-    except Exception:
-        # A model's `before` validator may look for the keys that its clients send.
-        aliased = _by_alias(cls, fields)
-        if aliased.keys() != fields.keys():
-            with suppress(Exception):
-                run_validator(partial(validate, by_name=True, by_alias=True), _input(cls, aliased))
-                return
-        raise
-
-
-def _by_alias(cls: Any, fields: dict[str, Any]) -> dict[str, Any]:
-    aliases = aliases_of(cls)
-    return {aliases.get(name, name): field for name, field in fields.items()}
-
-
-def _input(cls: Any, fields: dict[str, Any]) -> Any:
-    """Copy the fields for a model's validator, which may change its input."""
-    return deepcopy(fields["root"] if is_root(cls) else fields)
-
-
-def run_validator(validate: Any, data: Any) -> Any:
-    """Call a validator, and raise its error as one line, in msgspec's ValidationError."""
-    import pydantic_core
-
-    try:
-        return validate(data)
-    except pydantic_core.ValidationError as error:
-        found = [
-            ": ".join(filter(None, [".".join(map(str, problem["loc"])), problem["msg"]]))
-            for problem in error.errors()[:3]
-        ]
-        raise msgspec.ValidationError("; ".join(found)) from None

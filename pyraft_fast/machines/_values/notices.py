@@ -112,9 +112,9 @@ def warn_lacking(name: str) -> None:
     )
 
 
-def warn_used_up(place: Place, kind: str) -> None:
+def warn_used_up(place: Place, class_name: str) -> None:
     """Report an iterator, of which only the remaining items are stored."""
-    place.warn_once("a %s is an iterator, which storing uses up: declare a list", kind)
+    place.warn_once("a %s is an iterator, which storing uses up: declare a list", class_name)
 
 
 def warn_unchecked_records(place: Place, declared: str) -> None:

@@ -1,4 +1,4 @@
-"""Names the parts of a type by their paths, such as ".lines[].note".
+"""Names the types inside an annotation by their paths, such as ".lines[].note".
 
 A name alone does not identify a field, since `Order` and `Line` may both have a `note`. A class
 has a path for each place where it is used, except inside itself.
@@ -14,7 +14,7 @@ apart:
     pet: Cat | Dog             .pet.name     .pet(Dog).name
     at: Point, a named tuple   .at[0].x      .at.x
 
-With `is_former`, a function lists the paths as release 0.8 does.
+With `as_release_0_8`, a function lists the paths as release 0.8 does.
 """
 
 from __future__ import annotations
@@ -36,59 +36,60 @@ from pyraft_fast.machines._values.codecs import (
 )
 from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
-from pyraft_fast.machines._values.revised import Revised
+from pyraft_fast.machines._values.two_formats import TwoFormats
 
 # These decide the paths in stored catalogs, so they must not change. Release 0.8 always lists every
-# path. To match it, FORMER_PATHS_MAX gives homes only to types too large for that release.
+# path. To match it, RELEASE_0_8_PATHS_MAX gives homes only to types too large for that release.
 PATHS_MAX: Final = 10_000
-FORMER_PATHS_MAX: Final = 2_000_000
+RELEASE_0_8_PATHS_MAX: Final = 2_000_000
 
 
-class Step(NamedTuple):
-    """The way from a type to a part of it."""
+class Edge(NamedTuple):
+    """Leads from a type to one inside it, and has the text that this adds to a path and a label."""
 
     path: str  # for schemas, `drops` and messages
     label: str  # for the catalog's labels: with the tags of unions, and no positions of fields
     codec: Codec
 
 
-def steps_of(codec: Codec) -> list[Step]:
-    """The parts directly inside a type."""
+def edges_of(codec: Codec) -> list[Edge]:
+    """Return the edges to the types directly inside this one."""
     match codec:
         case ItemsCodec():
-            return [Step("[]", "[]", codec.item)]
+            return [Edge("[]", "[]", codec.item)]
         case TupleCodec():
-            return [Step(f"[{at}]", f"[{at}]", item) for at, item in enumerate(codec.items)]
+            return [Edge(f"[{at}]", f"[{at}]", item) for at, item in enumerate(codec.items)]
         case MapCodec():
-            return [Step(".keys()", ".keys()", codec.key), Step("[]", "[]", codec.item)]
+            return [Edge(".keys()", ".keys()", codec.key), Edge("[]", "[]", codec.item)]
         case Choice():
-            return [
-                Step("", "".join(f"({tag})" for tag in codec.tags.get(member, {}).values()), member)
-                for member in codec.members
-            ]
+            return [_to_alternative(codec, member) for member in codec.members]
         case RecordCodec():
-            return [
-                Step(
-                    f"[{at}]" * codec.is_array + f".{field.stored_name}",
-                    f".{field.stored_name}",
-                    inner,
-                )
-                for at, (field, inner) in enumerate(codec.fields)
-            ]
-        case Revised():  # a type such as `Iterable[Order]`, which has the paths of `list[Order]`
-            return [Step("", "", codec.own)]
+            return [_to_field(codec, at) for at in range(len(codec.fields))]
+        case TwoFormats():  # a type such as `Iterable[Order]`, which has the paths of `list[Order]`
+            return [Edge("", "", codec.exact)]
     return []
 
 
+def _to_alternative(union: Choice, member: Codec) -> Edge:
+    tags = union.tags.get(member, {}).values()
+    return Edge("", "".join(f"({tag})" for tag in tags), member)
+
+
+def _to_field(record: RecordCodec, at: int) -> Edge:
+    field, codec = record.fields[at]
+    label = f".{field.stored_name}"
+    return Edge(f"[{at}]{label}" if record.is_array else label, label, codec)
+
+
 @lru_cache(maxsize=1024)
-def homes_in(root: Codec, is_former: bool = False) -> dict[Codec, Step]:
-    """Return the home of each record, as one step from the root. Empty if the paths are few."""
-    if not _has_more_paths(root, FORMER_PATHS_MAX if is_former else PATHS_MAX):
+def homes_in(root: Codec, as_release_0_8: bool = False) -> dict[Codec, Edge]:
+    """Return the home of each record, as one edge from the root. Empty if the paths are few."""
+    if not _has_more_paths(root, RELEASE_0_8_PATHS_MAX if as_release_0_8 else PATHS_MAX):
         return {}
 
     # Search the shortest paths first, with ties in alphabetical order. The serial number keeps the
     # heap from comparing codecs.
-    homes: dict[Codec, Step] = {}
+    homes: dict[Codec, Edge] = {}
     serials = count()
     pending = [(0, "", "", next(serials), root)]
     while pending:
@@ -96,11 +97,11 @@ def homes_in(root: Codec, is_former: bool = False) -> dict[Codec, Step]:
         if codec in homes:
             continue
         if isinstance(codec, RecordCodec):
-            homes[codec] = Step(path, label, codec)
-        for step in steps_of(codec):
-            inner = path + step.path
+            homes[codec] = Edge(path, label, codec)
+        for edge in edges_of(codec):
+            inner = path + edge.path
             heapq.heappush(
-                pending, (len(inner), inner, label + step.label, next(serials), step.codec)
+                pending, (len(inner), inner, label + edge.label, next(serials), edge.codec)
             )
     return homes
 
@@ -125,9 +126,9 @@ class FieldWalk:
     the record's home, and `numbers` has a number by which other places can refer to it.
     """
 
-    def __init__(self, root: Codec, is_former: bool) -> None:
+    def __init__(self, root: Codec, as_release_0_8: bool) -> None:
         # The homes of the records that this walk has yet to enter.
-        self._unlisted = dict(homes_in(root, is_former))
+        self._unlisted = dict(homes_in(root, as_release_0_8))
         self.numbers = {codec: number for number, codec in enumerate(self._unlisted)}
 
     def enters(self, record: Codec, label: str, outer: tuple[Codec, ...]) -> bool:
@@ -140,20 +141,20 @@ class FieldWalk:
         return is_home
 
 
-def places_in(root: Codec, is_former: bool = False) -> Iterator[tuple[str, Codec, bool]]:
-    """Yield the label and codec of each part, and whether the walk descends into it."""
-    unfolding = FieldWalk(root, is_former)
+def places_in(root: Codec, as_release_0_8: bool = False) -> Iterator[tuple[str, Codec, bool]]:
+    """Yield the label and codec of each inner type, and whether the walk descends into it."""
+    walk = FieldWalk(root, as_release_0_8)
     pending: list[tuple[str, Codec, tuple[Codec, ...]]] = [("", root, ())]
     while pending:
         label, codec, outer = pending.pop()
         is_entered = True
         if isinstance(codec, RecordCodec):
-            is_entered = unfolding.enters(codec, label, outer)
+            is_entered = walk.enters(codec, label, outer)
             outer = (*outer, codec)
         yield label, codec, is_entered
         if is_entered:
             pending += [
-                (label + step.label, step.codec, outer) for step in reversed(steps_of(codec))
+                (label + edge.label, edge.codec, outer) for edge in reversed(edges_of(codec))
             ]
 
 
@@ -166,33 +167,35 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
     A path is invalid if it enters a class from inside that class. If comments have replies that are
     comments, ".replies[].spam" gives {".spam": False}, so the caller can suggest the right path.
     """
-    way, _, name = given.rpartition(".")
+    record_path, _, name = given.rpartition(".")
     homes = homes_in(root)
     found: dict[str, bool] = {}
     seen = set()
 
     # Each entry has a codec, the text that is left to follow, the full path so far, the paths of
     # the records around it, and whether it is still valid.
-    pending: list[tuple[Codec, str, str, dict[Codec, str], bool]] = [(root, way, "", {}, True)]
+    pending: list[tuple[Codec, str, str, dict[Codec, str], bool]] = [
+        (root, record_path, "", {}, True)
+    ]
     while pending:
-        codec, rest, path, outer, is_proper = pending.pop()
+        codec, rest, path, outer, is_valid = pending.pop()
         if codec in homes:
             path = homes[codec].path
         elif codec in outer:
-            path, is_proper = outer[codec], False
-        if (codec, rest, path, is_proper) in seen:
+            path, is_valid = outer[codec], False
+        if (codec, rest, path, is_valid) in seen:
             continue
-        seen.add((codec, rest, path, is_proper))
+        seen.add((codec, rest, path, is_valid))
 
         if isinstance(codec, RecordCodec):
             outer = outer | {codec: path}
             if not rest:
-                found[f"{path}.{name}"] = is_proper
-        for step in steps_of(codec):
-            # The label of a field lacks its position. A step into a union is never written.
-            texts = {step.path, step.label} if step.path else {""}
+                found[f"{path}.{name}"] = is_valid
+        for edge in edges_of(codec):
+            # The label of a field lacks its position. An edge into a union is never written.
+            texts = {edge.path, edge.label} if edge.path else {""}
             for text in filter(rest.startswith, texts):
-                pending.append((step.codec, rest[len(text) :], path + step.path, outer, is_proper))
+                pending.append((edge.codec, rest[len(text) :], path + edge.path, outer, is_valid))
 
     # An exact match wins. In a union, the text may also lead to a class whose home is elsewhere,
     # and whose field is not meant.

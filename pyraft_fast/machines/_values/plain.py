@@ -1,7 +1,7 @@
 """Converts plain data to and from msgpack and JSON, without regard to any annotation.
 
-Plain data are None, numbers, strings, bytes, and lists and dicts of these. They are stored as
-msgpack. JSON is for Redis clients, and for keys that have parts, since a key is stored as text.
+Plain data are None, numbers, strings, bytes, and lists, tuples and dicts of these. They are stored
+as msgpack. JSON is for Redis clients, and for compound keys, since a key is stored as text.
 """
 
 from __future__ import annotations
@@ -55,25 +55,25 @@ def plain(value: Any) -> Any:
     return msgspec.to_builtins(value, builtin_types=KEPT, enc_hook=as_container)
 
 
-def replace_leaves(data: Any, kind: type, convert: Callable[[Any], Any]) -> Any:
-    """Plain data in which all leaves of one class are converted, in keys too."""
-    if type(data) is kind:
+def replace_scalars(data: Any, cls: type, convert: Callable[[Any], Any]) -> Any:
+    """Plain data in which all scalars of one class are converted, in keys too."""
+    if type(data) is cls:
         return convert(data)
     if type(data) is str or type(data) is int:
         return data
     if isinstance(data, dict):
         return {
-            replace_leaves(key, kind, convert): replace_leaves(part, kind, convert)
-            for key, part in data.items()
+            replace_scalars(key, cls, convert): replace_scalars(item, cls, convert)
+            for key, item in data.items()
         }
     if isinstance(data, SEQUENCES):
-        return type(data)([replace_leaves(part, kind, convert) for part in data])
+        return type(data)([replace_scalars(item, cls, convert) for item in data])
     return data
 
 
 def encode_as_answer(data: Any) -> bytes:
-    """The msgpack of lowered data in a reply, which is plain and has 1 and 0 for True and False."""
-    return encode(replace_leaves(plain(data), bool, int))
+    """Encode lowered data for an answer, with 1 and 0 for True and False, as on a connection."""
+    return encode(replace_scalars(plain(data), bool, int))
 
 
 def to_json(data: Any) -> str:
@@ -88,7 +88,7 @@ def to_json(data: Any) -> str:
 
 def _with_unbounded(data: Any) -> Any:
     if isinstance(data, dict):
-        return {key: _with_unbounded(part) for key, part in data.items()}
+        return {key: _with_unbounded(item) for key, item in data.items()}
     if isinstance(data, list | tuple):
         return [*map(_with_unbounded, data)]
     is_unbounded = isinstance(data, float) and not math.isfinite(data)

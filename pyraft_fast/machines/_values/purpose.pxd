@@ -8,7 +8,7 @@ cdef class Purpose:
     cdef readonly bint is_text, is_answer, is_shown, is_returned, is_local, has_folds
     cdef readonly bint is_converted, is_probe, is_legacy, takes_notes, warns
     cdef public bint lacks_default, lacks_generated, has_unknown, has_fallback
-    cdef public object carrier
+    cdef public object unknown_fields
     cdef dict _substitutes
 
     @cython.locals(substitute=Purpose)

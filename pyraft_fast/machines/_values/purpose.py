@@ -7,7 +7,17 @@ rules as flags, and the constants below name the combinations in use.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, Protocol
+
+
+class UnknownFieldsKeeper(Protocol):
+    """An `UnknownFields`, whose module imports this one. `codec` is the record's codec."""
+
+    def lifted(self, codec: Any, record: Any, unknown: dict[Any, Any]) -> None:
+        """Remember the fields that a record's data had, and that its class lacks."""
+
+    def lowered(self, codec: Any, record: Any, data: dict[Any, Any]) -> None:
+        """Add those fields to the record's new data."""
 
 
 class Purpose:
@@ -26,23 +36,25 @@ class Purpose:
         # Only `_legacy` uses "no folds".
         self.has_folds = self.has_zones and "no folds" not in rules
         self.is_key = "key" in rules  # equal values get the same spelling
+
         self.is_call = "call" in rules  # the data are words of a command
         self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
         self.is_text = "text" in rules  # from a Redis client, so no hook has run yet
+
         self.is_answer = "answer" in rules  # the data are a command's result
         self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
         self.is_returned = "returned" in rules  # to a Python caller, who expects the same value
-        self.is_local = "local" in rules  # to a caller in this process, who can share leaves
-        self.is_converted = "converted" in rules  # parts of the value may be data already
+        self.is_local = "local" in rules  # to a caller in this process, who can share scalars
+
+        self.is_converted = "converted" in rules  # inner values may be data already
         # A probe asks whether data lack a generated default, and raises before the factory runs.
         self.is_probe = "probe" in rules
         self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
         # Losses are logged, unless the pass only tries out an alternative of a union.
         self.warns = (self.is_strict or self.is_call) and "trial" not in rules
 
-        # An `UnknownFields`, or None. The codecs report each record to it, so that it can remember
-        # unknown fields when they are lifted, and put them back when they are lowered.
-        self.carrier: Any = None
+        self.unknown_fields: UnknownFieldsKeeper | None = None
+
         self.takes_notes = "notes" in rules
         self.lacks_default = False  # a field was missing, and got its default
         self.lacks_generated = False  # that default came from the program's code
@@ -50,17 +62,17 @@ class Purpose:
         self.has_fallback = False  # an enum's `_missing_` has supplied a member
         self._substitutes: dict[Purpose, Purpose] = {}  # the noting copies that `lift_as` reuses
 
-    def noting(self, carrier: Any = None) -> Purpose:
+    def noting(self, unknown_fields: UnknownFieldsKeeper | None = None) -> Purpose:
         """Return a copy that takes notes. Only one thread may use it at a time."""
         purpose = Purpose(*self.rules, "notes")
-        purpose.carrier = carrier
+        purpose.unknown_fields = unknown_fields
         return purpose
 
     def lift_as(self, other: Purpose, lift: Any, data: Any) -> Any:
-        """Call `lift(data, other)`, to lift a part of a value under other rules.
+        """Call `lift(data, other)`, to lift an inner value under other rules.
 
         This serves arguments, whose readers ask for `has_unknown`, so only that note reaches this
-        purpose. The carrier is not passed on: `UnknownFields.note` finds an argument's unknown
+        purpose. `unknown_fields` is not passed on: `UnknownFields.note` finds an argument's unknown
         fields afterwards.
         """
         if not self.takes_notes:
@@ -102,8 +114,10 @@ TEXT: Final = Purpose("call", "argument", "text")
 # Reading them when they first arrive, which also checks their constraints.
 NEW_ARGUMENT: Final = Purpose("call", "argument", "zones", "limits")
 NEW_TEXT: Final = Purpose("call", "argument", "zones", "limits", "text")
-# Reading the parts of an argument that pydantic checks as a whole.
+# Reading the fields of an argument that pydantic checks as a whole.
 INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
+# Finding out whether an argument lacks a generated default.
+PROBE: Final = Purpose(*CALL.rules, "probe")
 
 # Answers. RETURN is for Python callers, HAND_OVER for those in this process, and SHOW for Redis
 # clients. Indexes use the bare ANSWER, to order pydantic's types by their text.

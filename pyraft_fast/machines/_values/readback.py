@@ -8,7 +8,7 @@ checking a sample, while the test cluster and `pyraft-fast dev` check every valu
 types, attributes and lost dict keys, but show no other data, since those may be secret.
 
 `ValueType` calls `check`, and then skips as many values as `next_gap` says. A `Comparison` lists
-each `Difference`: its kind (`change`), the class and attribute where it lies (`owner`, or None
+each `Difference`: its nature (`change`), the class and attribute where it lies (`owner`, or None
 outside any record), the program's value (`given`), and the decoded one (`back`). Either value may
 be ABSENT. An attribute is *derived* if it is no field, and a hook sets it at each load.
 """
@@ -22,7 +22,7 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from pyraft_fast._output.development import is_under_dev
-from pyraft_fast.machines._values import models, notices, records
+from pyraft_fast.machines._values import models, notices, record_classes
 from pyraft_fast.machines._values.differences import ABSENT, Change, Comparison, Difference
 
 # For each declared type, we check this many values, and then one in every SAMPLE_STRIDE. That is a
@@ -140,7 +140,7 @@ def _is_derived(difference: Difference) -> bool:
 
     # If a model's private attribute comes back with its declared default, the hook has not set it.
     # The program's value is then simply lost.
-    return records.has_hook(cls) and not (
+    return record_classes.has_hook(cls) and not (
         models.is_model(cls) and models.is_initial(cls, name, back)
     )
 

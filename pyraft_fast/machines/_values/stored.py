@@ -39,8 +39,8 @@ def split(hint: Any) -> tuple[Any, Stored | None]:
     rest, stored = split_metadata(metadata)
     if stored is None:
         return hint, None
-    parts = bare, *rest
-    return (Annotated[parts] if rest else bare), stored
+    arguments = bare, *rest
+    return (Annotated[arguments] if rest else bare), stored
 
 
 def split_metadata(metadata: list[Any]) -> tuple[list[Any], Stored | None]:

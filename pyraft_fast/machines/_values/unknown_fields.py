@@ -24,13 +24,10 @@ from msgspec import ValidationError
 
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._values.codecs import RecordCodec
-from pyraft_fast.machines._values.differences import Change, Comparison
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.value_type import ValueType
-from pyraft_fast.machines._values.walk import Record, records_in
-
-__all__ = ["Place", "Record", "UnknownFields", "records_in", "rewritten", "without_dropped"]
+from pyraft_fast.machines._values.walk import records_in
 
 logger = get_logger(__name__)
 
@@ -57,7 +54,7 @@ class Notice(NamedTuple):
 class Item(NamedTuple):
     """An item that a write has fetched."""
 
-    form: ValueType
+    value_type: ValueType
     stored: bytes
     value: Any
 
@@ -100,28 +97,28 @@ class UnknownFields:
 
     # Fetching
 
-    def fetch(self, place: Place, form: ValueType, stored: bytes) -> Any:
+    def fetch(self, place: Place, value_type: ValueType, stored: bytes) -> Any:
         """Decode an item, and remember its records. Raises ValidationError."""
-        item = Item(form, stored, form.fetch(stored, self._encoding))
+        item = Item(value_type, stored, value_type.fetch(stored, self._encoding))
         self.items[place] = item
         self._unindexed_items.append(item)
         return item.value
 
-    def note(self, form: ValueType, data: Any, value: Any) -> None:
+    def note(self, value_type: ValueType, data: Any, value: Any) -> None:
         """Remember the records of a value that was made from these data, such as an argument.
 
         `records_in` walks the data and the value side by side, and pairs each record with its data.
         """
-        for record in records_in(form.codec, data, value):
+        for record in records_in(value_type.codec, data, value):
             self.lifted(record.codec, record.value, record.unknown)
 
-    def note_plain(self, form: ValueType, value: Any) -> None:
+    def note_plain(self, value_type: ValueType, value: Any) -> None:
         """Remember the records of a value that was fetched before any unknown field was met.
 
         They have none, and under rule 1 they must not inherit those of another record.
         """
         with suppress(*NOT_STORABLE):  # the write may have left it invalid for the moment
-            self.note(form, decode(encode(form.root.lower(value, ENCODE))), value)
+            self.note(value_type, decode(encode(value_type.root.lower(value, ENCODE))), value)
 
     def lifted(self, codec: RecordCodec, record: Any, unknown: Fields) -> None:
         """Remember a decoded record. Holding on to it keeps its id from being reused."""
@@ -135,7 +132,7 @@ class UnknownFields:
     def keep(
         self,
         place: Place,
-        form: ValueType,
+        value_type: ValueType,
         value: Any,
         before: Any,
         is_new: bool,
@@ -153,17 +150,17 @@ class UnknownFields:
         self._place, self._value = place, value
         self._replaced = None if is_new else self.items.get(place)
         strictly = self._storing_legacy if is_legacy else self._storing
-        stored: bytes = form.encoded(value, before, strictly, self._encoding)
+        stored: bytes = value_type.encoded(value, before, strictly, self._encoding)
         return stored
 
-    def restore(self, place: Place | None, form: ValueType, data: Any, value: Any) -> Any:
+    def restore(self, place: Place | None, value_type: ValueType, data: Any, value: Any) -> Any:
         """Add the unknown fields of the records in `value` to its `data`, and return `data`.
 
         This is for arguments that are encoded again, for the log or to be stored in a timer.
         They replace no item, so rule 2 does not apply. `place` only names an item in warnings.
         """
         self._place, self._replaced = place, None
-        for record in [*records_in(form.codec, data, value)]:
+        for record in [*records_in(value_type.codec, data, value)]:
             # For a dict, `by_name` returns the data themselves. For an array, it makes a new dict,
             # whose values we must copy back. Unknown positions come last in it.
             fields = record.codec.by_name(record.data)
@@ -215,7 +212,7 @@ class UnknownFields:
         # Usually the whole item is `_value` itself. But if the write has assigned a dict, the codec
         # has made a new record from that, so we recognize it by having the item's codec. That
         # proves nothing for a class that contains itself, whose inner records have that codec too.
-        is_outermost = codec is replaced.form.codec and not codec.is_recursive
+        is_outermost = codec is replaced.value_type.codec and not codec.is_recursive
         if record is not self._value and not is_outermost:
             return None
 
@@ -232,8 +229,8 @@ class UnknownFields:
         """Index each original as it was fetched and as it is now; either may have been copied."""
         # The write may have changed the objects since, so we decode their stored bytes once more.
         as_fetched = UnknownFields()
-        for form, stored, _ in self._unindexed_items:
-            form.fetch(stored, as_fetched._encoding)
+        for value_type, stored, _ in self._unindexed_items:
+            value_type.fetch(stored, as_fetched._encoding)
         for original in (*self._unindexed, *as_fetched._unindexed):
             with suppress(*NOT_STORABLE):
                 self._index(*original)
@@ -276,32 +273,3 @@ class UnknownFields:
                 notice.outcome,
                 count,
             )
-
-
-def rewritten(form: ValueType, stored: bytes) -> bytes:
-    """A stored value decoded and encoded again, with its defaults and its unknown fields."""
-    purpose = ENCODE.noting(UnknownFields())
-    value = form.fetch(stored, purpose)
-    again = encode(form.root.lower(value, purpose))
-
-    # Release 0.8 stored some types, such as `Iterable[Order]`, as pydantic's JSON, and we have just
-    # rewritten them with our codecs. Loading that JSON runs validators, which may produce more than
-    # the type declares, such as an extra key in a TypedDict. If the rewrite has lost a key or
-    # changed a value, keep the old bytes.
-    if form.traits.has_two_forms:
-        changes = {one.change for one in Comparison(value, form.fetch(again)).differences}
-        if changes & {Change.KEY, Change.VALUE}:
-            return stored
-    return again
-
-
-def without_dropped(form: ValueType, stored: bytes) -> bytes:
-    """Delete the removed fields that the machine names in `drops`."""
-    if not form.traits.dropped:
-        return stored
-    data = decode(stored)
-    for record in [*records_in(form.codec, data, form.fetch(stored))]:
-        # These are its unknown or extra fields whose paths, like ".lines[].note", are dropped.
-        for name in record.undeclared_at(form.traits.dropped):
-            del record.data[name]
-    return encode(data)

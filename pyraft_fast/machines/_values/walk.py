@@ -4,10 +4,10 @@ A decoded record no longer shows which fields its data lacked, or had in excess.
 and `unknown_fields` need to know that. So `records_in` walks the type, the data and the value side
 by side. It is much slower than a codec, and is meant for such rare cases.
 
-A *path* names a part of a type, as ".lines[]" does the elements of the field `lines`. `steps_of`
-gives a `Step` for each direct part, with its codec and its piece of the path. Our paths must equal
-those in the schema, since `drops` are matched against them. A type with very many paths lists each
-record at only one of them, its *home*.
+A *path* names a type inside another, as ".lines[]" does the elements of the field `lines`.
+`edges_of` gives an `Edge` to each direct child, with its codec and its piece of the path. Our paths
+must equal those in the schema, since `drops` are matched against them. A type with very many paths
+lists each record at only one of them, its *home*.
 """
 
 from __future__ import annotations
@@ -26,15 +26,16 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.foreign import Foreign
-from pyraft_fast.machines._values.places import Step, homes_in, steps_of
+from pyraft_fast.machines._values.places import Edge, edges_of, homes_in
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE
-from pyraft_fast.machines._values.rare_codecs import Backlink, Tagged
+from pyraft_fast.machines._values.rare_codecs import Backlink
 from pyraft_fast.machines._values.records import RecordField
-from pyraft_fast.machines._values.revised import Revised, is_marked
+from pyraft_fast.machines._values.tagged import Tagged
+from pyraft_fast.machines._values.two_formats import TwoFormats, is_marked
 
-FOREIGN_STEP: Final = "[...]"  # to any depth in a type that only pydantic knows
-Part: TypeAlias = tuple[Step, Any, Any]  # with its data and its value
+FOREIGN_PATH: Final = "[...]"  # to any depth in a type that only pydantic knows
+Child: TypeAlias = tuple[Edge, Any, Any]  # with its data and its value
 
 
 class Record(NamedTuple):
@@ -56,12 +57,12 @@ class Record(NamedTuple):
     def undeclared_at(self, paths: Container[str]) -> set[Any]:
         """The names of its unknown or extra fields that have one of these paths."""
         # A model with `extra="allow"` (`takes_any_field`) has no unknown fields, since it holds
-        # them as extras. So we ask for its undeclared ones. The test of `has_extras` excludes a
-        # `ForeignRecord`, the codec of a model inside a foreign type. That codec lists no fields,
-        # so all would seem undeclared.
+        # them as extras. So we ask for its undeclared ones. The test of `has_more_than_fields`
+        # excludes a `ForeignRecord`, the codec of a model inside a foreign type. That codec lists
+        # no fields, so all would seem undeclared.
         names = (
             self.codec.undeclared_in(self.data)
-            if self.codec.takes_any_field and self.codec.has_extras
+            if self.codec.takes_any_field and self.codec.has_more_than_fields
             else self.unknown
         )
         return {name for name in names if f"{self.path}.{name}" in paths}
@@ -84,26 +85,26 @@ def _records(
     value: Any,
     path: str,
     outer: dict[Codec, str],
-    homes: dict[Codec, Step],
+    homes: dict[Codec, Edge],
 ) -> Iterator[Record]:
-    """Yield the records in one part of a value, outermost first.
+    """Yield the records in one inner value, outermost first.
 
-    `outer` has the paths of the types around that part. `homes` has the one path of each record, in
+    `outer` has the paths of the types around it. `homes` has the one path of each record, in
     a type with too many paths to list.
     """
     # Data that pydantic has written do not follow our codecs, and are searched in another way. A
-    # `Revised` type, such as `Iterable`, has such data unless they are marked as ours, as in
+    # `TwoFormats` type, such as `Iterable`, has such data unless they are marked as ours, as in
     # `["@exact", data]`.
-    if isinstance(codec, Revised) and codec.former is not None and not is_marked(data):
+    if isinstance(codec, TwoFormats) and codec.json_codec is not None and not is_marked(data):
         data = codec.for_pydantic(data)
-        codec = codec.former
+        codec = codec.json_codec
     if isinstance(codec, Foreign) and codec.has_records and value is not None:
         for record in codec.records_in(data, value):
-            yield Record(path + FOREIGN_STEP, *record)
+            yield Record(path + FOREIGN_PATH, *record)
     if not isinstance(data, dict | list | tuple):
         return
 
-    # Give this part the path that the schema has for it.
+    # Give this value the path that the schema has for it.
     if codec in homes:
         path, outer = homes[codec].path, {}
     # A type inside itself takes the path of its outer occurrence. We forget the types in between,
@@ -122,44 +123,44 @@ def _records(
         yield Record(path, codec, data, value)
     if value is None:  # `_elements` has found no object for these data
         return
-    for step, inner_data, inner_value in _parts(codec, data, value):
-        yield from _records(step.codec, inner_data, inner_value, path + step.path, outer, homes)
+    for edge, inner_data, inner_value in _children(codec, data, value):
+        yield from _records(edge.codec, inner_data, inner_value, path + edge.path, outer, homes)
 
 
-def _parts(codec: Codec, data: Any, value: Any) -> Iterator[Part]:
-    """Yield the direct parts of a value, each with its step and its data."""
+def _children(codec: Codec, data: Any, value: Any) -> Iterator[Child]:
+    """Yield the direct children of a value, each with its edge and its data."""
     if isinstance(codec, Tagged):  # a union whose data are (tag, data), while its value is bare
         pair = codec.member(data)
         if isinstance(pair, TupleCodec) and not isinstance(data, dict) and len(data) == 2:
-            yield steps_of(pair)[1], data[1], value
+            yield edges_of(pair)[1], data[1], value
     elif isinstance(codec, Choice):
-        yield Step("", "", codec.member(data)), data, value
+        yield Edge("", "", codec.member(data)), data, value
     elif isinstance(codec, Backlink):  # an alias inside itself
-        yield Step("", "", codec.target.bare), data, value
-    elif isinstance(codec, Revised):
+        yield Edge("", "", codec.target.bare), data, value
+    elif isinstance(codec, TwoFormats):
         # A `Generator` is decoded as a list iterator. We walk a copy, so as not to use it up.
         is_generator = type(value) is type(iter([]))
         items: Any = copy(value) if is_generator else value
-        yield steps_of(codec)[0], data[1] if is_marked(data) else data, items
+        yield edges_of(codec)[0], data[1] if is_marked(data) else data, items
     elif isinstance(codec, RecordCodec):
         yield from _fields(codec, codec.by_name(data), value)
     elif isinstance(codec, MapCodec):
-        # A dict has two steps: to its keys, and to its values. Only the values are searched.
-        yield from zip(repeat(steps_of(codec)[1]), data.values(), value.values())
+        # A dict has two edges: to its keys, and to its values. Only the values are searched.
+        yield from zip(repeat(edges_of(codec)[1]), data.values(), value.values())
     elif isinstance(codec, TupleCodec):
-        yield from zip(steps_of(codec), data, value, strict=False)
+        yield from zip(edges_of(codec), data, value, strict=False)
     elif isinstance(codec, ItemsCodec):
         yield from _elements(codec, codec.elements(data), value)
 
 
-def _fields(codec: RecordCodec, data: dict[str, Any], record: Any) -> Iterator[Part]:
+def _fields(codec: RecordCodec, data: dict[str, Any], record: Any) -> Iterator[Child]:
     get: Any = dict.get if isinstance(record, dict) else getattr
-    for (field, _), step in zip(codec.fields, steps_of(codec), strict=True):
+    for (field, _), edge in zip(codec.fields, edges_of(codec), strict=True):
         if field.stored_name in data:
-            yield step, data[field.stored_name], get(record, field.name, None)
+            yield edge, data[field.stored_name], get(record, field.name, None)
 
 
-def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Part]:
+def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Child]:
     """Pair the data of each element with its object.
 
     A set has another order than its data, so we decode each element again, and look it up. That
@@ -169,4 +170,4 @@ def _elements(codec: ItemsCodec, data: list[Any], items: Any) -> Iterator[Part]:
         members = {item: item for item in items}
         copies = decode(encode(data))  # `lift` may reuse its data
         items = [members.get(codec.item.lift(item, ENCODE)) for item in copies]
-    return zip(repeat(steps_of(codec)[0]), data, items)
+    return zip(repeat(edges_of(codec)[0]), data, items)

@@ -9,10 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyraft_fast.machines._versions.evolution import RENAMED
+from pyraft_fast._base.serialization import packb
+from pyraft_fast.machines._versions.annotation_advice import RENAMED
+from pyraft_fast.machines._versions.compatibility import call_losses, is_timers
+from pyraft_fast.machines._versions.labels import REDECLARE
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.release import Release, is_timers
-from pyraft_fast.machines._versions.schema import REDECLARE, TABLE, Type
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.schema import TABLE, Type
 
 
 def unclaimed(machine: str) -> str:
@@ -48,11 +51,29 @@ def warnings(lineage: Lineage) -> Iterator[str]:
     yield from misread_calls(lineage)
     if lineage.next:
         yield from unconverted(lineage.next)
-    for field in lineage.overruled_defaults():
+    for field in _overruled_defaults(lineage):
         yield (
             f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
             "assign it in a write or in `migrate`"
         )
+
+
+def _overruled_defaults(lineage: Lineage) -> list[str]:
+    """The single values that were never set, and keep another default than their class has."""
+    release = lineage.releases.get(lineage.entry.version)
+    if release is None or lineage.conflict:
+        return []
+    fields = release.machine._fields
+    return [
+        name
+        for name, stored in release.shape.defaults.items()
+        if name not in fields.data
+        and packb(stored) != packb(fields.defaults[name])
+        # Different bytes may decode to equal values, as when a record has gained a field. With
+        # a generated default we cannot compare them, since each decoding may differ.
+        and not fields.forms[name].has_generated
+        and fields.forms[name].fetch(stored) != fields.forms[name].fetch(fields.defaults[name])
+    ]
 
 
 def _left_behind(lineage: Lineage) -> list[str]:
@@ -90,7 +111,7 @@ def misread_calls(lineage: Lineage) -> Iterator[str]:
     """Warn if `since` admits the stored version's callers, whose enums have other numbers."""
     if lineage.next is None:
         return
-    for change in lineage.newest.misread_calls(lineage.entry):
+    for change in call_losses(lineage.newest, lineage.entry):
         yield (
             f"{lineage.name}.{change}, so the other release's callers would get another member. "
             "Keep the numbers, or take `since` off that command"
@@ -105,7 +126,7 @@ def unconverted(release: Release) -> Iterator[str]:
     converted = {
         form.classes[0]: field
         for field, form in forms.items()
-        if field in shape.steps and form.classes
+        if field in shape.converters and form.classes
     }
     for field in sorted(forms.keys() - release.migrated):
         for cls in forms[field].classes:

@@ -14,7 +14,7 @@ types inside it. So `list[str] | None` is {"list": {"[]": {"str": {}}}, "None": 
 definition is like {"record": {".x": {"int": {}}, "#3": {}}}. A reference to it has just one part:
 {"record": {"=3": {}}}.
 
-The comparisons in `schema` and `evolution` call `aligned` once, and then `in_terms_of` at each path
+The comparisons in `evolution` and others call `aligned` once, and then `in_terms_of` at each path
 that they visit. So the translation is their job. `aligned` translates names only to pair up the
 alternatives that it must expand.
 """
@@ -26,7 +26,7 @@ import re
 from itertools import count
 from typing import Any, Final
 
-from pyraft_fast.machines._values.rare_codecs import respelled
+from pyraft_fast.machines._values.tagged import respelled
 
 Type = dict[str, Any]
 OPTIONAL: Final = "?"  # ends the name of a field that has a default
@@ -74,57 +74,73 @@ def in_terms_of(old: Type, new: Type) -> Type:
 def aligned(old: Type, new: Type) -> tuple[Type, Type]:
     """Return both types as trees that can be compared part by part. The arguments stay unchanged.
 
-    We walk both in step. Each pair of alternatives is expanded once, at the path with the fewest
+    We walk both together. Each pair of alternatives is expanded once, at the path with the fewest
     characters, and is empty wherever else it occurs. So cycles end, and each difference is reported
     once. Types without any "#3" or "=3" can be compared already, and are returned as they are.
     """
-    old_graph, new_graph = Graph(old), Graph(new)
-    if not (old_graph.has_numbers or new_graph.has_numbers):
+    old_references, new_references = References(old), References(new)
+    if not (old_references.has_numbers or new_references.has_numbers):
         return old, new
 
-    roots = _renamed(old), _renamed(new)
+    roots = _with_plain_records(old), _with_plain_records(new)
     seen = set()
-    serials = count()  # break ties in the heap, which cannot compare dicts
-    # Each item has the length of a path, the path, a serial, and the two types at that path.
-    pending = [(0, "", next(serials), *roots)]
+    tie_breakers = count()  # the heap cannot compare dicts
+    # Each item has the length of a path, the path, a number, and the two types at that path.
+    pending = [(0, "", next(tie_breakers), *roots)]
     while pending:
         _, path, _, stored, declared = heapq.heappop(pending)
-        # Translate the names in place, since `stored` is already part of the result. We need only
-        # the names to match. So a "custom" that keeps its name keeps its empty parts too, and the
-        # caller's `in_terms_of` fills them in later.
-        renamed = in_terms_of(stored, declared)
-        for name in stored.keys() - renamed.keys():
-            del stored[name]
-        stored.update(renamed | stored)
+        _match_names(stored, declared)
 
         for name in sorted(stored.keys() & declared.keys()):
-            before, after = old_graph.follow(stored[name]), new_graph.follow(declared[name])
+            before, after = (
+                old_references.follow(stored[name]),
+                new_references.follow(declared[name]),
+            )
             if before is None or after is None or (id(before), id(after)) in seen:
                 stored[name] = declared[name] = {}
                 continue
             seen.add((id(before), id(after)))
-            stored[name], declared[name] = _copied(before), _copied(after)
+            stored[name], declared[name] = _without_number(before), _without_number(after)
 
             # Queue the parts that both types have. They are copies, and are expanded in place.
             others = {part.removesuffix(OPTIONAL): inner for part, inner in declared[name].items()}
             for part, inner in stored[name].items():
-                if (step := part.removesuffix(OPTIONAL)) in others:
-                    way = path + step
-                    heapq.heappush(pending, (len(way), way, next(serials), inner, others[step]))
+                if (part_name := part.removesuffix(OPTIONAL)) in others:
+                    inner_path = path + part_name
+                    heapq.heappush(
+                        pending,
+                        (len(inner_path), inner_path, next(tie_breakers), inner, others[part_name]),
+                    )
     return roots
 
 
-def _renamed(described: Type) -> Type:
+def _match_names(stored: Type, declared: Type) -> None:
+    """Give the alternatives of `stored` today's names, in place, so that they can be paired up.
+
+    One that keeps its name keeps its parts too. The comparison will translate those.
+    """
+    translated = in_terms_of(stored, declared)
+    for name in stored.keys() - translated.keys():
+        del stored[name]
+    for name, parts in translated.items():
+        stored.setdefault(name, parts)
+
+
+def _with_plain_records(described: Type) -> Type:
     """Return a copy in which each "enclosing record N" is a plain "record"."""
     return {ENCLOSING.sub("record", name): parts for name, parts in described.items()}
 
 
-def _copied(parts: Type) -> Type:
+def _without_number(parts: Type) -> Type:
     """Return a copy of an alternative's parts, without the "#3" that numbers it."""
-    return {part: _renamed(inner) for part, inner in parts.items() if not part.startswith(DEFINES)}
+    return {
+        part: _with_plain_records(inner)
+        for part, inner in parts.items()
+        if not part.startswith(DEFINES)
+    }
 
 
-class Graph:
+class References:
     """Resolves the references in the description of a type."""
 
     def __init__(self, described: Type) -> None:

@@ -17,9 +17,10 @@ from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._classes.state_fields import VERSION
+from pyraft_fast.machines._versions.labels import Labels
 from pyraft_fast.machines._versions.problems import Problem, read_problem
-from pyraft_fast.machines._versions.schema import Labels, Schema
+from pyraft_fast.machines._versions.schema import Schema, field_of_path
 
 
 class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -38,9 +39,8 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     converting: dict[str, int] = {}
     is_frozen: bool = False  # writes are refused while the leader runs `migrate`
     spare: list[str] = []  # the names of the stores whose spare store is being loaded or emptied
-    # The versions above 1 that the program's other machines had in the release that migrated this
-    # one. A call through `self.other` that names such a version gets TryAgain until its target has
-    # come that far.
+    # The versions above 1 of the other machines in the release that migrated this one. Shop 2 may
+    # rely on the Bank 2 that came with it. With {"bank": 2}, its calls get TryAgain until then.
     needs: dict[str, int] = {}
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the migration has failed or waits
@@ -93,21 +93,23 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def schema_with_removed(self) -> Schema:
         """The schema, plus the top-level fields that were removed without dropping their data."""
-        return {name: kind for name, kind in self.removed.items() if "." not in name} | self.schema
+        return {name: old for name, old in self.removed.items() if "." not in name} | self.schema
 
     def withdrawn_from(self, field: str) -> Labels:
         """Return the rolled-back enum members that a field's data may still hold.
 
-        A member at "[].state" counts if that path still has labels. It also counts if the path is,
-        or lies within, a removed field whose data stay. All others are left out.
+        A member at "[].state" counts if that path still has labels, or is part of a removed field
+        whose data stay. Once `drops` has deleted those data, its number is free again.
         """
         declared = self.labels.get(field, {})
         # The final "." or "[" keeps a removed "orders[].state" from matching "orders[].statement".
-        removed_prefixes = tuple(f"{_bare(path)}{end}" for path in self.removed for end in ".[")
+        removed_prefixes = tuple(
+            f"{_common_spelling(path)}{end}" for path in self.removed for end in ".["
+        )
         return {
             path: names
             for path, names in self.withdrawn.get(field, {}).items()
-            if path in declared or f"{_bare(field + path)}.".startswith(removed_prefixes)
+            if path in declared or f"{_common_spelling(field + path)}.".startswith(removed_prefixes)
         }
 
     def but(self, **changes: Any) -> CatalogEntry:
@@ -115,11 +117,11 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
         return msgspec.structs.replace(self, **changes)
 
     def encode(self) -> bytes:
-        """For the store and for log entries."""
+        """Return JSON with sorted keys, so that all nodes store the same bytes."""
         return msgspec.json.encode(self, order="deterministic")
 
 
-def _bare(path: str) -> str:
+def _common_spelling(path: str) -> str:
     """Return a path without the parts that labels and schemas spell differently.
 
     Only a label names the class in a union, as in "[](Dog).breed". Only a schema has the position
@@ -169,7 +171,7 @@ def removed_with_data(databases: Databases[Store], machine: str) -> list[str]:
     paths = []
     for path in sorted(entry_of(databases, machine).removed):
         # We check only whether the top-level field, such as "users", has any data.
-        field = re.split(r"[.[]", path)[0]
+        field = field_of_path(path)
         if f"{machine}.{field}" in filled or field in databases.enter(machine).data:
             paths.append(path)
     return paths

@@ -1,4 +1,4 @@
-"""Stores the defaults that a machine's values lack, so that a later default cannot change them.
+"""Adds the defaults that a machine's values lack, so that a later default cannot change them.
 
 A release that adds `currency: str = "EUR"` to a dataclass finds accounts without that field. The
 leader goes through them between commands, and sends the completed values through the log. So even a
@@ -10,24 +10,30 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from hashlib import blake2b
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import KIB
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._native._entry import packb
-from pyraft_fast.machines._classes.timers import TimerTable
-from pyraft_fast.machines._state.transaction import StoreView
-from pyraft_fast.machines._values.unknown_fields import rewritten, without_dropped
-from pyraft_fast.machines._values.value_type import noting
+from pyraft_fast.machines._classes.timer_table import TimerTable
+from pyraft_fast.machines._state.store_view import StoreView
+from pyraft_fast.machines._values.conversions.state import noting
+from pyraft_fast.machines._values.rewriting import rewritten, without_dropped
 from pyraft_fast.machines._versions.release import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB
 HASH_BYTES: Final = 16
-# A page is the work for one log entry: the number of items looked at so far, the store's name, and
-# a flat list of (name, old value, new value). With the old value, `steps` can skip an item that a
-# command has written while the page was on its way.
-Page: TypeAlias = tuple[int, str, list[Any]]
+
+
+class Page(NamedTuple):
+    """The completed values for one log entry."""
+
+    visited: int  # the number of items that we have looked at so far
+    store_name: str
+    # A flat list of (name, old value, new value). With the old value, a node can skip an item that
+    # a command has written while the page was on its way.
+    items: list[Any]
 
 
 def hashed(stored: Any) -> list[bytes]:
@@ -43,17 +49,17 @@ def is_unchanged(stored: Any, old: Any) -> bool:
     return bool(old == (hashed(stored) if type(old) is list else stored))
 
 
-def fills(release: Release, field: str, is_urgent: bool = False) -> Iterator[Page]:
+def fills(release: Release, field: str, only_generated: bool = False) -> Iterator[Page]:
     """The `pages` for all values of a machine's field."""
-    view = release.part_of(field)
+    view = release.view_of(field)
     names = list(dict.keys(view.data)) if field in release.tables else [field]
-    yield from pages(view, names, is_urgent)
+    yield from pages(view, names, only_generated)
 
 
-def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
+def pages(view: StoreView, names: list[str], only_generated: bool) -> Iterator[Page]:
     """Yield the completed items in pages, which may be empty. Commands may run between pages.
 
-    With `is_urgent`, we take only the items that hold up reads because they lack a generated
+    With `only_generated`, we take only the items that hold up reads because they lack a generated
     default, and delete no field.
     """
     items: list[Any] = []
@@ -62,36 +68,36 @@ def pages(view: StoreView, names: list[str], is_urgent: bool) -> Iterator[Page]:
     is_hashed = view.transaction.current_rules().hashes_fills
     for count, name in enumerate(names, 1):
         stored = view.data.get(name)
-        completed = completed_item(view, name, stored, is_urgent)
+        completed = completed_item(view, name, stored, only_generated)
         if completed != stored:
             items += [name, hashed(stored) if is_hashed else stored, completed]
             size += len(name) + len(stored) + len(completed)
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
-            yield count, view.store_name, items
+            yield Page(count, view.store_name, items)
             items = []
             size = 0
 
 
-def completed_item(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
+def completed_item(view: StoreView, name: str, stored: Any, only_generated: bool) -> Any:
     """A stored value with its defaults. It stays as it is if the class cannot read it."""
     try:
         # `stored` is None if the item is absent, as when a command has deleted it between pages.
-        return _complete(view, name, stored, is_urgent) if stored else stored
+        return _complete(view, name, stored, only_generated) if stored else stored
     except (MemoryError, Interrupted):
         raise
     except BaseException:  # SystemExit too; commands that fetch this item report the error
         return stored
 
 
-def _complete(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
-    """Return a stored value with its defaults and, unless `is_urgent`, without dropped fields."""
+def _complete(view: StoreView, name: str, stored: Any, only_generated: bool) -> Any:
+    """Return a value with its defaults and, unless `only_generated`, without dropped fields."""
     # `writer_of` gives the encoding that all nodes can read at this level.
     form = view.transaction.current_rules().writer_of(view.form_of(name))
     notes = noting()
     # If a later release has changed "EUR" to "USD", old accounts must still get the first default.
     completed = view.with_first_defaults(name, stored)
     form.fetch(completed, notes)
-    if is_urgent and not notes.lacks_generated:
+    if only_generated and not notes.lacks_generated:
         return stored
 
     # `rewritten` adds the defaults by decoding and encoding the value. We skip that if an enum's
@@ -103,7 +109,7 @@ def _complete(view: StoreView, name: str, stored: Any, is_urgent: bool) -> Any:
         if form.can_fetch(with_defaults):
             completed = with_defaults
     # A dropped field shows up as unknown, except in an open model: one that allows extra fields.
-    if (notes.has_unknown or form.has_open_models) and not is_urgent:
+    if (notes.has_unknown or form.has_open_models) and not only_generated:
         completed = without_dropped(form, completed)
     # The records in a timer's arguments get their defaults from the types of the write it calls.
     return view.completed(completed) if isinstance(view, TimerTable) else completed

@@ -36,18 +36,18 @@ class Conversion:
             self.spare.delete(name)
 
 
-class Converter(Conversion):
+class TableConverter(Conversion):
     """The leader's work on a table before the switch. `source` names the old table's store.
 
     Items are converted in one of three ways:
 
-    - Ahead, for a large machine. The driver calls `follow`, and sends the results of `take` through
+    - Ahead, for a large machine. The leader calls `follow`, and sends the results of `take` through
       the log. `begin_switch` converts the rest.
     - All at once in `begin_switch`, for a small machine.
     - On demand in `current`, if neither method was called, as in a rehearsal or a large `migrate`.
 
-    To hear of writes, `follow` adds us to the table's indexes in `transaction.views`. So we have
-    an index's `table`, `update`, `stop` and `restart`.
+    To hear of writes, `follow` adds us to the table's indexes in `transaction.derived_views`. So we
+    have an index's `table`, `update`, `stop` and `restart`.
     """
 
     # If an index's `table` is the table in use, the node calls `start` to fill the index, and
@@ -68,11 +68,11 @@ class Converter(Conversion):
     def follow(self) -> None:
         """Begin to convert ahead of the switch."""
         self._todo = list(dict.keys(self._old))
-        self._transaction.views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
+        self._transaction.derived_views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
 
     def close(self) -> None:
         """Stop hearing of the table's writes. Call it once, and only after `follow`."""
-        self._transaction.views[self._source].remove(self)  # type: ignore[arg-type]
+        self._transaction.derived_views[self._source].remove(self)  # type: ignore[arg-type]
 
     def update(self, names: Iterable[str]) -> None:
         """Note that the old class has written these items, so they need converting again."""

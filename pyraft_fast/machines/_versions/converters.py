@@ -8,12 +8,9 @@ valid value with the wrong content:
 - a stored field that the converter has never seen, and so has lost;
 - a timer whose arguments its write would misread.
 
-`guarded_step` wraps the function once for a migration, and `converted` calls it for each value.
+`checked_converter` wraps the function once, and `converted` calls it for each value.
 
-Here a `step` is a converter, and no log entry. `decode` turns stored bytes into plain lists and
-dicts. `records_in` walks those, and yields each record with its plain `data` and its `unknown`
-fields. `form.root.lower(value, ENCODE)` also gives plain lists and dicts, with the enum members
-still in them.
+The checks compare values as plain lists and dicts, since the old and new classes differ.
 """
 
 from __future__ import annotations
@@ -29,50 +26,55 @@ from typing import Any
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.shape import FieldMigration
-from pyraft_fast.machines._classes.timers import Timer, TimerTable
-from pyraft_fast.machines._values.leaves import members_of
+from pyraft_fast.machines._classes.field_migrations import FieldMigration
+from pyraft_fast.machines._classes.timer_table import TimerTable
+from pyraft_fast.machines._classes.timers import Timer
+from pyraft_fast.machines._values.conversions.state import noting
+from pyraft_fast.machines._values.enum_translation import members_of
 from pyraft_fast.machines._values.messages import explained
 from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.purpose import ENCODE
-from pyraft_fast.machines._values.value_type import ValueType, noting
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import records_in
 from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.compatibility import timer_losses
 from pyraft_fast.machines._versions.release import Release
 
 
 def converted(
-    step: FieldMigration, form: ValueType, stored: Any, store_name: str, name: str
+    converter: FieldMigration, form: ValueType, stored: Any, store_name: str, name: str
 ) -> Any:
     """Convert the stored value of the item `name`, and encode it as `form`. Raises CommandError."""
     try:
         notes = noting()
-        new = form.keep(step.function(step.old.fetch(stored, notes)), None, has_limits=True)
-        if notes.has_unknown and step.kept:
-            _check_kept(step, form.traits.dropped, stored, new)
+        new = form.keep(
+            converter.function(converter.old.fetch(stored, notes)), None, has_limits=True
+        )
+        if notes.has_unknown and converter.kept:
+            _check_kept(converter, form.traits.dropped, stored, new)
         return new
     except (MemoryError, Interrupted):
         raise
     except BaseException as error:  # SystemExit too
         raise CommandError(
-            f"{step.function.__name__} cannot convert {store_name}[{name!r}]: "
+            f"{converter.function.__name__} cannot convert {store_name}[{name!r}]: "
             f"{type(error).__name__}: {explained(error)}"
         ) from error
 
 
-def _check_kept(step: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:
+def _check_kept(converter: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:
     """Raise TypeError if the converter has lost a stored field that only the new class declares.
 
     During the rollout, a new caller may pass an `Order` with a `note` to the old class, which
     stores the note as an unknown field. A converter that takes the old `Order` never sees it.
-    `step.kept` has the names of the new type's fields.
+    `converter.kept` has the names of the new type's fields.
     """
     before = decode(stored)
     # For each stored record: the fields that the old class lacks and the new one declares, except
     # those that `drops` names.
     unseen = {}
-    for record in records_in(step.old.codec, before, step.old.fetch(stored)):
-        kept = step.kept - record.undeclared_at(drops)
+    for record in records_in(converter.old.codec, before, converter.old.fetch(stored)):
+        kept = converter.kept - record.undeclared_at(drops)
         unseen[id(record.data)] = kept & record.unknown.keys()
     lost = {*_changed_fields(before, decode(new) if type(new) is bytes else new, unseen)}
     if lost:
@@ -88,21 +90,21 @@ def _changed_fields(before: Any, after: Any, names: Mapping[int, Set[str]]) -> I
     `names` maps the `id` of each record's dict within `before` to the fields to compare there.
     Records are paired by key or position, so a field also counts as gone if its record has moved.
     """
-    later = _parts_of(after)
-    for key, part in _parts_of(before).items():
+    later = _children_of(after)
+    for key, child in _children_of(before).items():
         if key not in names.get(id(before), ()):
-            yield from _changed_fields(part, later.get(key), names)
-        elif repr(part) != repr(later.get(key)):  # NaN equals nothing
+            yield from _changed_fields(child, later.get(key), names)
+        elif repr(child) != repr(later.get(key)):  # NaN equals nothing
             yield key
 
 
-def _parts_of(data: Any) -> dict[Any, Any]:
+def _children_of(data: Any) -> dict[Any, Any]:
     if isinstance(data, list):
         return dict(enumerate(data))
     return data if isinstance(data, dict) else {}
 
 
-def _keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any]:
+def _checking_enums(converter: FieldMigration, form: ValueType) -> Callable[[Any], Any]:
     """Wrap a converter so that it fails if it has translated an enum's member by its value.
 
     To pydantic, the old `IntEnum` member BOOKED is just 1, which may be HELD now. We raise if
@@ -110,8 +112,8 @@ def _keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any
     """
 
     def convert(old: Any) -> Any:
-        before = {*_members_in(step.old.root.lower(old, ENCODE))}
-        new = step.function(old)
+        before = {*_members_in(converter.old.root.lower(old, ENCODE))}
+        new = converter.function(old)
         after = {*_members_in(form.root.lower(new, ENCODE))}
 
         # Only the members of int and str enums can pass for their bare values.
@@ -126,7 +128,11 @@ def _keeping_names(step: FieldMigration, form: ValueType) -> Callable[[Any], Any
                     )
         return new
 
-    return wraps(step.function)(convert) if _renumbers(step.old, form) else step.function
+    return (
+        wraps(converter.function)(convert)
+        if _renumbers(converter.old, form)
+        else converter.function
+    )
 
 
 def _renumbers(old: ValueType, new: ValueType) -> bool:
@@ -148,33 +154,33 @@ def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
         known = type(data).__members__
         yield from ((type(data), one.name) for one in members_of(data) if one.name in known)
     elif isinstance(data, dict | list | tuple):
-        for part in data.items() if isinstance(data, dict) else data:
-            yield from _members_in(part)
+        for child in data.items() if isinstance(data, dict) else data:
+            yield from _members_in(child)
 
 
-def guarded_step(release: Release, field: str, stored: CatalogEntry) -> FieldMigration:
+def checked_converter(release: Release, field: str, entry: CatalogEntry) -> FieldMigration:
     """The converter of a field, with checks for the mistakes that would lose data in silence."""
     # `written_shape` has the encodings of the cluster's present level.
-    step = release.written_shape.steps[field]
+    converter = release.written_shape.converters[field]
     table = release.tables.get(field)
     decimals = release.machine._work.decimals
     # A timer's arguments have the types of the write that it calls, so it gets its own checks.
     if isinstance(table, TimerTable):
-        function = _checking_calls(step, table, partial(release.timer_losses, stored=stored))
-        return step._replace(function=like_a_command(decimals, function))
+        function = _checking_timers(converter, table, partial(timer_losses, release, entry=entry))
+        return converter._replace(function=like_a_command(decimals, function))
 
-    form = release.part_of(field).form_of(field)
-    function = _keeping_names(step, form)
+    form = release.view_of(field).form_of(field)
+    function = _checking_enums(converter, form)
     # If the return annotation is a record, None can only be a mistake.
-    if step.returns_record:
-        function = _returning(function)
+    if converter.returns_record:
+        function = _refusing_none(function)
     # `_check_kept` uses these names to find stored fields that only the new type declares.
     kept = frozenset(form.traits.field_names)
-    return step._replace(function=like_a_command(decimals, function), kept=kept)
+    return converter._replace(function=like_a_command(decimals, function), kept=kept)
 
 
-def _checking_calls(
-    step: FieldMigration, table: TimerTable, losses_of: Callable[[str], list[str]]
+def _checking_timers(
+    converter: FieldMigration, table: TimerTable, losses_of: Callable[[str], list[str]]
 ) -> Callable[[Any], Any]:
     """Wrap a converter of timers so that it must return calls which their writes accept.
 
@@ -183,11 +189,11 @@ def _checking_calls(
     """
     losses_of = cache(losses_of)
 
-    @wraps(step.function)
+    @wraps(converter.function)
     def convert(old: Timer) -> Timer:
         problems = losses_of(old.command)
         before = deepcopy(old) if problems else None  # the converter may change it in place
-        new = step.function(old)
+        new = converter.function(old)
         # By returning an equal copy, the program confirms that the arguments are right as they are.
         if problems and new is old and new == before:
             advice = "change its arguments, or return a copy if they are right"
@@ -197,7 +203,7 @@ def _checking_calls(
     return convert
 
 
-def _returning(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+def _refusing_none(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
     """Wrap a converter so that it fails if it returns None for a value.
 
     A forgotten `return` would turn every item of a `dict[str, Seat | None]` into None.

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import MIGRATE, MigrationHost
-from pyraft_fast.machines._state.transaction import StoreView
+from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._versions.catalog import stored_version
 from pyraft_fast.machines._versions.completion import is_unchanged, pages
 
@@ -92,8 +92,7 @@ class DefaultWriter:
 
         loop, machine = self._cluster.loop, view.store_name.partition(".")[0]
         version = stored_version(view.transaction.databases, machine)
-        # `is_urgent` selects only the items that lack a generated default.
-        for _, store_name, items in pages(view, names, is_urgent=True):
+        for _, store_name, items in pages(view, names, only_generated=True):
             if items:
                 self._cluster.propose([MIGRATE, machine, version, DEFAULTS_STEP, store_name, items])
             lost_at = loop.time() + LOST_SECONDS

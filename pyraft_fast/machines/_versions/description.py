@@ -1,6 +1,6 @@
 """The facts about a class that the catalog records: its schema, labels, defaults and calls.
 
-A class has two descriptions, which are the same for most programs. The *former* one is that of
+A class has two descriptions, which are the same for most programs. The *legacy* one is that of
 pyraft-fast 0.8, which sees less of some types: to it, `Iterable[Order]` is just "custom". The
 catalog uses that one below level 9, where such nodes may still read it. An entry says which kind it
 has, and is compared with that kind alone, or an unchanged class would seem changed.
@@ -8,31 +8,24 @@ has, and is compared with that kind alone, or an unchanged class would seem chan
 
 from __future__ import annotations
 
-import re
 from collections.abc import Container
 from functools import cached_property
 
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values.places import homes_in, spellings_of
-from pyraft_fast.machines._values.traits import holds_secret
+from pyraft_fast.machines._values.traits.contents import holds_secret
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.first_defaults import constant_defaults
-from pyraft_fast.machines._versions.schema import (
-    Labels,
-    Schema,
-    labels,
-    labels_of,
-    schema_of,
-    texts_in,
-)
+from pyraft_fast.machines._versions.labels import Labels, labels, labels_of
+from pyraft_fast.machines._versions.schema import Schema, field_of_path, plain_strings_in, schema_of
 
 
 class Description:
-    """One description of a class. With `is_former`, its `shape` has the codecs of release 0.8."""
+    """One description of a class. With `is_legacy`, its `shape` has the codecs of release 0.8."""
 
-    def __init__(self, shape: Shape, is_former: bool) -> None:
+    def __init__(self, shape: Shape, is_legacy: bool) -> None:
         self.shape = shape
-        self.is_former = is_former
+        self.is_legacy = is_legacy
         forms = shape.value_forms
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
@@ -48,9 +41,9 @@ class Description:
         For example, "shop.customer.phone" becomes "shop.boss.phone" if a new field `boss` has the
         same class as `customer`. `removed` has the paths of all removed fields.
         """
-        field = re.split(r"[.[]", path)[0]
+        field = field_of_path(path)
         form = self.shape.value_forms.get(field)
-        if form is None or self.is_former or path == field or not homes_in(form.codec):
+        if form is None or self.is_legacy or path == field or not homes_in(form.codec):
             return [path]
 
         # `spellings_of` follows a path within one value, so we cut off "orders[]" or "revenue".
@@ -66,12 +59,12 @@ class Description:
     @cached_property
     def schema(self) -> Schema:
         """The types that this class stores."""
-        return schema_of(self.shape, self.is_former)
+        return schema_of(self.shape, self.is_legacy)
 
     @cached_property
     def labels(self) -> dict[str, Labels]:
         """The stored values of enum members and the stored names of attributes, by field."""
-        return labels_of(self.shape, self.is_former)
+        return labels_of(self.shape, self.is_legacy)
 
     @cached_property
     def defaults(self) -> dict[str, dict[str, bytes]]:
@@ -83,7 +76,7 @@ class Description:
     def texts(self) -> dict[str, dict[str, bool]]:
         """For each string, by field and path: False if its type may rewrite it, like `HttpUrl`."""
         return {
-            name: texts_in(form.codec, self.is_former)
+            name: plain_strings_in(form.codec, self.is_legacy)
             for name, form in self.shape.value_forms.items()
         }
 
@@ -107,7 +100,7 @@ class Description:
                 calls[name] = {"": places}
                 for at, form in enumerate(method.forms, 1):
                     calls[name] |= labels(
-                        form.codec, f": argument {at}", self.is_former, is_argument=True
+                        form.codec, f": argument {at}", self.is_legacy, is_argument=True
                     )
         return calls
 

@@ -1,50 +1,36 @@
-"""The changes to a stored type that need no migration, and the advice for those that do.
+"""The changes to a stored type that need no migration, and the losses that others would cause.
 
 A field may be removed, because its data stay as those of an unknown field. A type may be widened.
 But if `title` vanishes and `subject` appears, the release must say whether that is a rename, or
 every subject would seem empty. It is refused here if `subject` could hold the titles, or if the
 two names share a word. For all other pairs, the module `renames` only produces a warning.
 
-`Release.evolution` makes an `Evolution` for one field of a machine. It calls `compare_field` if
+`compatibility` makes an `Evolution` for one field of a machine. It calls `compare_field` if
 both classes have that field, `bring_back` if only the new one does, and `remove` if only the old
 one does. A loss in a field that has data makes the node refuse the class, except in a *rollback*.
 That is a return to a class of this version whose checksum is in `CatalogEntry.former`. Undoing a
 widening or an addition can look like a loss, and a program must be able to leave a bad release.
-
-`aligned` expands the references in two large descriptions, and leaves small ones as they are.
-`in_terms_of` translates the names that another Python or library gave to the alternatives at one
-path, so we call it at each. `differences` is the strict comparison, which reports every removed
-field, and without `may_grow`, every addition too. A type `is_bare` if its values are stored without
-msgpack.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from itertools import count
 from typing import Final
 
 from pyraft_fast.machines._versions.alignment import aligned, in_terms_of
-from pyraft_fast.machines._versions.schema import (
-    OPTIONAL,
-    TABLE,
-    Type,
-    differences,
-    is_bare,
-    record_fields,
+from pyraft_fast.machines._versions.annotation_advice import (
+    AnnotationAdvice,
+    lacks_default,
+    last_name,
+    renamed_class_advice,
 )
+from pyraft_fast.machines._versions.schema import OPTIONAL, TABLE, Type, is_bare, record_fields
+from pyraft_fast.machines._versions.strict_comparison import differences
 
 KEYS: Final = ".keys()"
-# Our suggested annotations come from the schema, which knows no limits or validators.
-KEEP: Final = " (keep any limits and validators in that annotation)"
-RENAMED: Final = "If it was renamed"
 # Marks a scalar that is declared through a NewType or an alias, and so is stored as msgpack.
 WRAPPED: Final = "NewType of "
-# The alternatives whose names are valid annotations, so that advice can quote them.
-PYTHON_NAMES: Final = {
-    "str", "int", "float", "bool", "bytes", "None", "Any", "Decimal", "UUID", "datetime", "date",
-}  # fmt: skip
 
 
 class Evolution:
@@ -53,7 +39,7 @@ class Evolution:
     Types are nested dicts, `{alternative: {part: type}}`, as `schema` describes them. A record's
     part is a field such as ".price", which ends with "?" if it has a default.
 
-    - `earlier` has the types of the fields that earlier releases have removed, by path.
+    - `left_behind` has the types of the fields that earlier releases have removed, by path.
     - `stated` maps each name in a `Stored(name=...)` to the attribute that has this annotation.
     - `dropped` has the paths in the class's `drops`.
 
@@ -61,11 +47,12 @@ class Evolution:
     """
 
     def __init__(
-        self, earlier: Mapping[str, Type], stated: Mapping[str, str], dropped: Collection[str]
+        self, left_behind: Mapping[str, Type], stated: Mapping[str, str], dropped: Collection[str]
     ) -> None:
-        self._earlier = earlier
+        self._left_behind = left_behind
         self._stated = stated
         self._dropped = dropped
+        self._advice = AnnotationAdvice(left_behind, stated)
         self.losses: list[str] = []  # why the class cannot use the data, each with its advice
         self.removed: dict[str, Type] = {}  # by path, for `CatalogEntry.removed`
         # The new fields of records by path, for `renames`. Those that come back after a removal are
@@ -88,27 +75,24 @@ class Evolution:
         """Compare the types at the path `where`, and then their parts."""
         # An item is found by the text of its key, which even a field with a default would change.
         if where.endswith(KEYS):
-            losses = list(differences(where, old, new, _may_widen_keys(where, old, new)))
-            if not losses:
-                # With `may_grow`, `differences` also accepts new fields that have a default.
-                added = sorted(record_fields(where, new) - record_fields(where, old))
-                losses = [f"{path} is new, but keys are stored without it" for path in added]
-            self.losses += losses
+            self.losses += _changes_to_keys(where, old, new)
             return
 
         # Every stored alternative must still be declared, except that a float can take an int.
         old, new = _unwrapped(old), _unwrapped(new)
         old = in_terms_of(old, new)
         gone = [name for name in old if name not in new and (name != "int" or "float" not in new)]
-        came = [name for name in new if name not in old]
+        added = [name for name in new if name not in old]
         if gone:
             self.losses.append(
                 f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
-                + _class_advice(gone[0], came[0] if came else "", len(gone) == len(came) == 1)
+                + renamed_class_advice(
+                    gone[0], added[0] if added else "", len(gone) == len(added) == 1
+                )
             )
             return
-        if came:
-            self.notes.append(f"{where} can be {' | '.join(came)}")
+        if added:
+            self.notes.append(f"{where} can be {' | '.join(added)}")
 
         for name in filter(new.__contains__, old):
             if name.startswith("record"):
@@ -117,24 +101,27 @@ class Evolution:
             elif old[name].keys() != new[name].keys():
                 self.losses += differences(where, {name: old[name]}, new)
             else:
-                known = len(self.removed)
-                for part, inner in old[name].items():
-                    self._compare(where + part, inner, new[name][part])
-                if name != "set":
-                    continue
-                # If the elements lose a field, two could become equal, and the set would lose one.
-                for path in [*self.removed][known:]:
-                    self.losses.append(f"{path} is no longer declared, but tells elements apart")
+                self._compare_container(where, old[name], new[name], is_set=name == "set")
+
+    def _compare_container(self, where: str, old: Type, new: Type, is_set: bool) -> None:
+        removed_before = len(self.removed)
+        for part, inner in old.items():
+            self._compare(where + part, inner, new[part])
+
+        # If a set's elements lose a field, two could become equal, and the set would lose one.
+        if is_set:
+            for path in [*self.removed][removed_before:]:
+                self.losses.append(f"{path} is no longer declared, but tells elements apart")
 
     def _compare_record(self, where: str, old: Type, new: Type) -> None:
         """Compare the fields of a record: first the stored ones, and then those that are new."""
         stored = _by_name(old)
         declared = _by_name(new)
-        came = {part: inner for part, inner in declared.items() if part not in stored}
+        added = {part: inner for part, inner in declared.items() if part not in stored}
         gone = stored.keys() - declared.keys()
         # A NamedTuple's part includes its position, so a moved field both goes and comes: "[0].x"
         # becomes "[1].x".
-        if moved := set(map(_name, came)) & set(map(_name, gone)):
+        if moved := set(map(last_name, added)) & set(map(last_name, gone)):
             self.losses.append(f"{where}.{min(moved)} is stored at another position; move it back")
             return
 
@@ -143,11 +130,11 @@ class Evolution:
             # In a NamedTuple, this is like "[2]", and only the field at that position can be an
             # heir. Elsewhere it is "", which admits all new fields.
             position = part.partition(".")[0]
-            others = {other: came[other] for other in came if other.startswith(position)}
+            others = {other: added[other] for other in added if other.startswith(position)}
             if part in declared:
                 self._compare(where + part, inner, declared[part])
             elif renamed := self.remove(where, part, inner, others, len(gone)):
-                # It stays in `came`, so that other removed fields that it could replace get a loss
+                # It stays in `added`, so that other removed fields that it could replace get a loss
                 # too. The loop below must not report it as new.
                 heirs.add(renamed)
             # A NamedTuple cannot lose a field, even if it has no heir.
@@ -156,106 +143,85 @@ class Evolution:
             elif part in old:  # without a "?", so the earlier release requires it
                 self.notes.append(f"{where}{part} is left out, though it had no default")
 
-        for part, inner in came.items():
+        for part, inner in added.items():
             if part in heirs:
                 continue
             self.bring_back(where + part, inner)
-            if where + part not in self._earlier and not is_stated_new(_name(part), self._stated):
+            if where + part not in self._left_behind and not is_stated_new(
+                last_name(part), self._stated
+            ):
                 self.added[where + part] = inner
             if part in new:  # without a "?", so it has no default
-                self.losses.append(
-                    f"{where}{part} is declared, but not stored; say what the stored values get, "
-                    f"as in `{_line(part, inner, 'missing=...')}`{KEEP}"
-                )
+                self.losses.append(lacks_default(where + part, inner))
 
-    def remove(self, where: str, part: str, old: Type, came: Mapping[str, Type], gone: int) -> str:
+    def remove(
+        self, where: str, part: str, old: Type, added: Mapping[str, Type], removed_count: int
+    ) -> str:
         """Note that the stored field `part` is not declared, and add a loss if it may be renamed.
 
-        `came` has the new fields beside it, and `gone` counts the removed ones. Returns the heir
-        that the loss names, so that the caller does not also report it as new. Returns "" if there
-        is none, or if the heir is in `earlier`: `bring_back` must still check its old data.
+        `added` has the new fields beside it. Returns the one that the loss has dealt with, so that
+        the caller does not also report it as new, or "".
         """
         path = where + part
         # `drops` says that the data are unwanted, so we need not ask about a rename.
-        heirs = [] if path in self._dropped else self._heirs(where, part, old, came)
-        # An heir that is in `earlier` is a field that comes back, as in a rollback.
-        unseen = [other for other in heirs if where + other not in self._earlier]
-        # With an unseen heir, we take the field for renamed, and do not list it as removed.
-        if not unseen:
-            # Suppose a release replaced `title` by a new `subject`, and is rolled back. The
-            # returning `title` is an heir of `subject`, so we report a loss below. But a rollback
-            # ignores losses, so the catalog must still learn that `subject` has left data.
-            self.removed[path] = old
+        heirs = [] if path in self._dropped else self._heirs(where, part, old, added)
         if not heirs:
+            self.removed[path] = old
             return ""
 
-        heir = unseen[0] if unseen else heirs[0]
-        # `own` is the heir's name in the program, which may differ from its stored name.
-        own = self._stated.get(_name(heir), _name(heir))
-        stored = f'name="{_name(part)}"'
-        if not self._could_hold(old, came[heir]):
-            advice = f"its new type takes a migration; if {own} is a new field"
-        elif gone > 1 or len(heirs) > 1:  # a line for the wrong field would swap their data
-            advice = f"give its new name `Stored({stored})`; if {own} is a new field"
-        else:
-            advice = f"declare `{_line(own, came[heir], stored)}`; if that is another field"
+        brand_new = [heir for heir in heirs if where + heir not in self._left_behind]
+        heir = (brand_new or heirs)[0]
+        self.losses.append(
+            self._advice.possible_rename(
+                path,
+                where + heir,
+                added[heir],
+                could_hold=_could_hold(old, added[heir]),
+                is_ambiguous=removed_count > 1 or len(heirs) > 1,
+            )
+        )
+        if brand_new:
+            return heir
 
-        # The other way out is the annotation `apart`, which calls the heir new. For `subject`, that
-        # is usually `Stored(name="subject")`. But if the heir has another stored name now, and a
-        # removed field has left data under "subject", we suggest "subject2".
-        own_path = (where + heir).removesuffix(_name(heir)) + own
-        is_taken = own != _name(heir) and own_path in self._earlier
-        apart = _line(own, came[heir], f'name="{self._unused(own_path) if is_taken else own}"')
-        loss = f"{path} is stored, but no longer declared"
-        self.losses.append(f"{loss}. {RENAMED}, {advice}, `{apart}`{KEEP}")
-        return heir if unseen else ""
+        # The heir comes back after a removal. Suppose a release replaced `title` by a new
+        # `subject`, and is rolled back. A rollback ignores our loss, so the catalog must learn that
+        # `subject` has left data. And the caller must still check `title` against its old data.
+        self.removed[path] = old
+        return ""
 
-    def _heirs(self, where: str, part: str, old: Type, came: Mapping[str, Type]) -> list[str]:
+    def _heirs(self, where: str, part: str, old: Type, added: Mapping[str, Type]) -> list[str]:
         """Return the new fields that could hold the data of `part`, or else have a similar name."""
-        unstated = [other for other in came if not is_stated_new(_name(other), self._stated)]
-        fitting = [other for other in unstated if self._could_hold(old, came[other])]
+        unstated = [other for other in added if not is_stated_new(last_name(other), self._stated)]
+        fitting = [other for other in unstated if _could_hold(old, added[other])]
         if fitting:
             return fitting
-        unseen = [other for other in unstated if where + other not in self._earlier]
-        return [other for other in unseen if _share_a_word(_name(part), _name(other))]
-
-    def _unused(self, path: str) -> str:
-        """The field's name with a number, under which no removed field has left data."""
-        return _name(next(f"{path}{at}" for at in count(2) if f"{path}{at}" not in self._earlier))
+        brand_new = [other for other in unstated if where + other not in self._left_behind]
+        return [other for other in brand_new if _share_a_word(last_name(part), last_name(other))]
 
     def bring_back(self, path: str, new: Type) -> None:
         """Check a new field against the data that a removed one has left under its name."""
-        if path not in self._earlier:
+        if path not in self._left_behind:
             return
-        trial = Evolution(self._earlier, self._stated, self._dropped)
-        trial.compare_field(path, self._earlier[path], new)
+        trial = Evolution(self._left_behind, self._stated, self._dropped)
+        trial.compare_field(path, self._left_behind[path], new)
         self.removed |= trial.removed
         if trial.losses:
-            own = self._stated.get(_name(path), _name(path))
-            name = self._unused(path.removesuffix(_name(path)) + own)
-            line = _line(own, new, f'name="{name}"')
-            self.losses.append(
-                f"{path} still holds the {' | '.join(self._earlier[path])} of a removed field; "
-                f"store the new one apart, with `{line}`{KEEP}"
-            )
-
-    def _could_hold(self, old: Type, new: Type) -> bool:
-        """Whether a field of type `new` could be a renamed `old`.
-
-        For two tables, it is enough that their keys have the same type. The result only makes us
-        ask. Once the program declares the rename, `compare_field` checks the values too.
-        """
-        if TABLE in old and _keys(old) == _keys(new):
-            return True
-        trial = Evolution({}, {}, ())
-        trial.compare_field("", old, new)
-        # Removed fields count here. Otherwise a record whose fields all have defaults could pass
-        # for one with which it shares no field.
-        return not (trial.losses or trial.removed)
+            self.losses.append(self._advice.name_is_taken(path, new))
 
 
-def _name(path: str) -> str:
-    return path.rpartition(".")[2]
+def _could_hold(old: Type, new: Type) -> bool:
+    """Whether a field of type `new` could be a renamed `old`.
+
+    For two tables, it is enough that their keys have the same type. The result only makes us
+    ask. Once the program declares the rename, `compare_field` checks the values too.
+    """
+    if TABLE in old and _keys(old) == _keys(new):
+        return True
+    trial = Evolution({}, {}, ())
+    trial.compare_field("", old, new)
+    # Removed fields count here. Otherwise a record whose fields all have defaults could pass
+    # for one with which it shares no field.
+    return not (trial.losses or trial.removed)
 
 
 def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
@@ -264,13 +230,8 @@ def is_stated_new(stored_name: str, stated: Mapping[str, str]) -> bool:
     Any other name may be a mistake. If `title` became `subject` and then `topic`, its data are
     still under "title", and `Stored(name="subject")` on `topic` would hide them.
     """
-    own = stated.get(stored_name)
-    return own is not None and bool(re.fullmatch(rf"{re.escape(own)}\d*", stored_name))
-
-
-def declaration_apart(path: str, described: Type) -> str:
-    """Return the annotation by which a program says that a field is new, and not renamed."""
-    return _line(path, described, f'name="{_name(path)}"')
+    attribute = stated.get(stored_name)
+    return attribute is not None and bool(re.fullmatch(rf"{re.escape(attribute)}\d*", stored_name))
 
 
 def key_losses(field: str, old: Type, new: Type) -> list[str]:
@@ -282,22 +243,31 @@ def key_losses(field: str, old: Type, new: Type) -> list[str]:
     return evolution.losses
 
 
+def _changes_to_keys(where: str, old: Type, new: Type) -> list[str]:
+    """Return the losses of a keys' type. Unlike a value, a key cannot gain a field."""
+    losses = list(differences(where, old, new, _may_widen_keys(where, old, new)))
+    if losses:
+        return losses
+    added = sorted(record_fields(where, new) - record_fields(where, old))
+    return [f"{path} is new, but keys are stored without it" for path in added]
+
+
 def _may_widen_keys(where: str, old: Type, new: Type) -> bool:
     """Whether the keys' type may gain alternatives without changing what a stored key means.
 
     A table stores keys as text. If `str` became `str | None`, the key "null" would turn into None.
     """
     old, new = _unwrapped(old), _unwrapped(new)
-    came = new.keys() - old.keys()
+    added = new.keys() - old.keys()
     # A "." or "[" in the path means a dict inside a value. Its keys are stored with their types.
-    if not came or re.search(r"[.[]", where.removesuffix(KEYS)):
+    if not added or re.search(r"[.[]", where.removesuffix(KEYS)):
         return True
-    if "str" in came:
+    if "str" in added:
         # With `str`, the key 7 would come back as "7". So we allow it only if the old keys were
         # None or the strings of a `Literal` or an enum, whose alternatives are quoted.
         return all(name.startswith(("'", '"', "None")) for name in old)
     # Any stored string might parse as the new alternative, and a Decimal's "7" as an int.
-    return not ({"str", "Any"} & old.keys() or ("Decimal" in old and "int" in came))
+    return not ({"str", "Any"} & old.keys() or ("Decimal" in old and "int" in added))
 
 
 def _keys(field: Type) -> Type | None:
@@ -328,23 +298,3 @@ def _words(name: str) -> set[str]:
 
 def _by_name(parts: Type) -> dict[str, Type]:
     return {part.removesuffix(OPTIONAL): inner for part, inner in parts.items()}
-
-
-def _line(part: str, described: Type, argument: str) -> str:
-    """The declaration of a field with a `Stored`. Dots stand for a type outside PYTHON_NAMES."""
-    title = " | ".join(described) if described.keys() <= PYTHON_NAMES else "..."
-    return f"{_name(part)}: Annotated[{title}, Stored({argument})]"
-
-
-def _class_advice(old: str, new: str, is_only: bool) -> str:
-    """Return advice for a class in a union that seems renamed, or "" for any other change.
-
-    The alternatives are like "record Hound" and "record Dog". `is_only` says that no others
-    changed.
-    """
-    (kind, _, former) = old.partition(" ")
-    (other, _, name) = new.partition(" ")
-    if not (former and name and kind == other and kind in ("record", "tuple")):
-        return ""
-    name = name if is_only else "ItsNewName"
-    return f'; if {former} was renamed, declare `Annotated[{name}, Stored(name="{former}")]`'

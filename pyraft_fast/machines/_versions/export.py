@@ -14,8 +14,9 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.results import StoreChange, store_change
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines._versions.catalog import stores_of
-from pyraft_fast.machines._versions.conversion import Converter
-from pyraft_fast.machines._versions.migration import Migration, size_of
+from pyraft_fast.machines._versions.conversion import TableConverter
+from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.stores import size_of
 
 Item: TypeAlias = tuple[str, Any, int | None]  # name, stored value, deadline
 
@@ -36,12 +37,12 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
     # the empty store of `members`. `sources` says where each store gets its next items:
     # "shop.members" from "shop.users", and "shop.users" from "shop.members", which empties it.
     sources: dict[str, str] = {}
-    for first, other in plan.renames:
+    for first, other in plan.swaps:
         sources[first], sources[other] = sources.get(other, other), sources.get(first, first)
 
     for store in stores_of(databases, plan.lineage.name):
         store_name = str(store.number)
-        if store_name in plan.dropped:
+        if store_name in plan.dropped_stores:
             # The switch exchanges it for an empty spare store, which deletes the table.
             yield store_name, []
         elif store_name in changes or store_name in converters or store_name in sources:
@@ -51,7 +52,9 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
                 yield store_name, page
 
 
-def _items_after(old: Store, converter: Converter | None, change: StoreChange) -> Iterator[Item]:
+def _items_after(
+    old: Store, converter: TableConverter | None, change: StoreChange
+) -> Iterator[Item]:
     """Yield a store's items as they are after the conversion and the changes of `migrate`.
 
     They have the order that a small migration would give them. As in a dict, an item keeps its

@@ -18,12 +18,11 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._versions.lineage import Job
 from pyraft_fast.machines._versions.plan import Plan
 
-STEP_MS: Final = 1000
+EXTENSION_MS: Final = 1000
 MARGIN_SECONDS: Final = 0.5  # for the next extension to get through the log
 
 
@@ -59,8 +58,8 @@ class FrozenLeases:
         # This is negative while time is left. If we are late, the extension makes up for that too.
         behind_seconds = self._now() - self._covered_until
         if self._store_names and behind_seconds > -MARGIN_SECONDS:
-            gap_ms = STEP_MS + max(0, round(1000 * behind_seconds))
-            yield from self._submit(MIGRATE, "extend", sorted(self._store_names), gap_ms)
+            gap_ms = EXTENSION_MS + max(0, round(1000 * behind_seconds))
+            yield from self._submit("extend", sorted(self._store_names), gap_ms)
             self._covered_until += gap_ms / 1000
             self._since_fork_ms += gap_ms
 

@@ -20,8 +20,10 @@ from pyraft_fast._commands.upgrades import NodeOffers
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.lineage import Job, Lineage
 from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.steps import Step
 
 # How often a machine's jobs may end with TryAgain. A real leader would go on for ever.
 ATTEMPTS_MAX: Final = 10
@@ -41,8 +43,12 @@ def local_entries(lineages: list[Lineage], executor: Executor) -> Iterator[list[
         # resolve it, but cannot begin while an earlier one is still converting.
         if lineage.conflict and (lineage.entry.converting or lineage.next is None):
             raise CommandError(lineage.conflict)
-        # The last argument would rehearse the whole release. Nothing serves here, so we skip that.
-        drivers.append(LocalDriver(lineage, host, executor, lambda: drivers, lambda: None))
+        # Nothing serves here, so we skip the rehearsal of the whole release.
+        drivers.append(
+            LocalDriver(
+                LocalContext(lineage, host, executor), lambda: drivers, migrate_all=lambda: None
+            )
+        )
 
     # The drivers wait for each other, so they take turns, as they do on a leader's loop.
     is_busy = True
@@ -98,7 +104,7 @@ class LocalHost:
         self.proposed.append(words)
 
     def save(self, saved: Future, path: str) -> bool:
-        """Never called, since `LocalDriver._back_up` writes no snapshot."""
+        """Never called, since `LocalContext.back_up` writes no snapshot."""
         return False
 
     def switched(self) -> None:
@@ -123,8 +129,31 @@ class FinishedJob:
         self._results.clear()
 
 
+class LocalContext(JobContext):
+    """Does all work in this process, and leaves no trace outside the log."""
+
+    def fork(self, function: Callable[[], Iterable[Any]]) -> FinishedJob:
+        return FinishedJob(function)
+
+    def supervised(self, function: Callable[[], Any], identity: list[Any]) -> Any:
+        """Call the program's code directly, without a node's time limit."""
+        return function()
+
+    def back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:
+        """Write no backup. The `yield` makes this a generator, as jobs expect."""
+        yield 0.0
+        return ""
+
+    def cpu_seconds(self) -> float:
+        return 0.0  # so a test gets the same entries in every run
+
+    def remember_code(self, release: Release) -> bool:
+        """Report no edit. Only `pyraft-fast dev` watches a migration's code for changes."""
+        return False
+
+
 class LocalDriver(MigrationDriver):
-    """A driver that runs only in `take_turn`, and leaves no trace outside the log."""
+    """A driver that runs only in `take_turn`, and needs no event loop."""
 
     failure: Exception | None = None  # while it is set, no new job begins
     _attempts = 0
@@ -156,32 +185,12 @@ class LocalDriver(MigrationDriver):
         self.failure = error
         return super()._report(error)
 
-    def _fork(self, function: Callable[[], Iterable[Any]]) -> FinishedJob:
-        return FinishedJob(function)
-
-    def _guarded(self, release: Release, function: Callable[[], Any], what: str = "") -> Any:
-        """Call the program's code directly, without a node's time limit."""
-        return function()
-
-    def _back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:
-        """Write no backup. The `yield` makes this a generator, as the driver expects."""
-        yield 0.0
-        return ""
-
-    def _cpu_seconds(self) -> float:
-        return 0.0  # so a test gets the same entries in every run
-
-    def _remember_code(self, release: Release) -> bool:
-        """Report no edit. Only `pyraft-fast dev` watches a migration's code for changes."""
-        return False
-
     # A real leader begins no migration below level 5. A tool may open such a backup, but raises the
     # level by itself, so we need not wait. An unfinished conversion in it ends in one step.
 
-    def _awaits_level(self) -> bool:
-        return False
+    def _is_held_by_old_log(self) -> bool:
+        return bool(self._lineage.entry.converting)
 
-    def _finish_old_conversion(self, release: Release | None) -> Job:
-        # `_submit` adds the machine and the serial again.
-        name, _, _, *step = self._lineage.old_logs.last_conversion_step(self._lineage)
-        return self._submit(name, *step)
+    def _finish_old_conversion(self, shared: Release | None) -> Job:
+        step = Step.parse(self._lineage.old_logs.last_conversion_step(self._lineage))
+        return self.context.submit_as(step.command, step.action, *step.arguments)

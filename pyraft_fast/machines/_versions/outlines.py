@@ -33,10 +33,11 @@ from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.upgrades import PeerReleases
 from pyraft_fast.errors import ProtocolError
-from pyraft_fast.machines._classes.shape import Method
+from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.schema import Schema, Type, describe, differences, record_fields
+from pyraft_fast.machines._versions.schema import Schema, Type, describe, record_fields
+from pyraft_fast.machines._versions.strict_comparison import differences
 
 OUTLINE_BYTES_MAX: Final = 16 * MIB  # after decompression
 OWN: Final = ""  # in place of this node's id
@@ -47,11 +48,11 @@ class Signature(msgspec.Struct, array_like=True):
 
     # A checksum of the write's parameters and answer, and of its machine's whole schema and labels.
     # So a new field in the state changes it too. It covers each of the node's classes that has this
-    # write. `_code_of` adds these up for a batch.
+    # write. `_batch_checksum` adds these up for a batch.
     code: int
     version: int
     since: int  # the version since which it has meant the same
-    least: int  # the number of required arguments
+    required_count: int
     parameters: list[tuple[str, Type]]  # a variadic one comes last, with a star before its name
     answer: Type
     # For the answer and then each parameter: the declared names of renamed fields, by stored name.
@@ -64,12 +65,14 @@ class Signature(msgspec.Struct, array_like=True):
         """
         if (self.version, self.since) != (older.version, older.since):
             return False
-        if self.least > older.least or len(self.parameters) < len(older.parameters):
+        if self.required_count > older.required_count or len(self.parameters) < len(
+            older.parameters
+        ):
             return False
         if not is_typed and self.renames[: len(older.renames)] != older.renames:
             return False
         # `differences` reports nothing if a type is the same, or has only gained alternatives or
-        # fields with a default. Our additional parameters are optional, as `least` has shown.
+        # fields with a default. Our additional parameters are optional, as checked above.
         for (old_name, old), (name, new) in zip(older.parameters, self.parameters, strict=False):
             if name != old_name or any(differences(name, old, new)):
                 return False
@@ -94,13 +97,13 @@ class Outline(msgspec.Struct, array_like=True):
 
 
 class Outlines(PeerReleases):
-    """The outlines of this node and its peers. `codes` has the checksum of each of our writes."""
+    """The outlines of this node and its peers."""
 
     def __init__(
-        self, lineages: Callable[[], Mapping[str, Lineage]], codes: Mapping[str, int]
+        self, lineages: Callable[[], Mapping[str, Lineage]], write_checksums: Mapping[str, int]
     ) -> None:
         self._lineages = lineages
-        self._codes = codes
+        self._write_checksums = write_checksums
         self._outlines = {OWN: Outline({}, {})}  # by node
         self._encoded = b""  # this node's
         self._in_charge: dict[str, int] | None = None  # the versions in this node's outline
@@ -146,7 +149,7 @@ class Outlines(PeerReleases):
         # Our own outline is the first. So a batch with our types is taken to be from our release,
         # and we never count as newer than its sender.
         for sender, outline in self._outlines.items():
-            if _code_of(outline, names) == code:
+            if _batch_checksum(outline, names) == code:
                 distinct = set(names)
                 return [
                     nid
@@ -219,8 +222,10 @@ class Outlines(PeerReleases):
             fields = _fields_of(release.current.schema)
             outline.machines[machine] = StateOutline(version, release.current.checksum, fields)
             for name, method in release.methods.items():
-                if method.is_write and name in self._codes:
-                    outline.writes[name] = _signature_of(method, version, self._codes[name])
+                if method.is_write and name in self._write_checksums:
+                    outline.writes[name] = _signature_of(
+                        method, version, self._write_checksums[name]
+                    )
         return outline
 
 
@@ -243,7 +248,7 @@ def _fields_of(schema: Schema) -> frozenset[str]:
     return frozenset(paths)
 
 
-def _code_of(outline: Outline, names: Sequence[str]) -> int | None:
+def _batch_checksum(outline: Outline, names: Sequence[str]) -> int | None:
     """The code that a node would give a batch with these calls, or None if it lacks one."""
     # This must match the sender's sum, which begins at CHECKSUM_START in `machine_writes.routing`.
     code = 1

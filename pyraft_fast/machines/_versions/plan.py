@@ -5,50 +5,43 @@ catalog has their types, and only the chain of classes has their units. So these
 new class with both, before any of its code runs. Each refusal says how to fix the program.
 
 `Migration` makes a `Plan`, and calls `check` before each run of `migrate`. Only `check_not_skipped`
-comes after that run. A type is a nested dict from `schema`. A table's is {TABLE: {".keys()": the
-keys' type, "[]": the values' type}}, and `record_fields` lists the paths of all records' fields in
-a type.
+comes after that run.
 """
 
 from __future__ import annotations
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.machine import unclaimed_fields
-from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._classes.converts import unclaimed_fields
+from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._versions.advice import with_remedy
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
+from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.evolution import key_losses
+from pyraft_fast.machines._versions.labels import labels, relabelings, reuses
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.schema import (
-    TABLE,
-    labels,
-    losses,
-    record_fields,
-    relabelings,
-    reuses,
-    stored_type,
-)
+from pyraft_fast.machines._versions.schema import TABLE, record_fields, stored_type
+from pyraft_fast.machines._versions.strict_comparison import strict_losses
 
 
 class Plan:
-    """The way from the state that `stored` describes to `release`."""
+    """The way from the state that `old_entry` describes to `release`."""
 
-    def __init__(self, lineage: Lineage, release: Release, stored: CatalogEntry) -> None:
+    def __init__(self, lineage: Lineage, release: Release, old_entry: CatalogEntry) -> None:
         self.lineage = lineage
         self.release = release
-        self.stored = stored
-        self.source = lineage.version  # the stored version
-        self.steps = release.shape.steps  # the converters, by the field that gets their result
+        self.old_entry = old_entry
+        self.old_version = lineage.version
+        self.converters = release.shape.converters  # by the field that gets their result
         self.drops = release.shape.drops
-        self.runs_migrate = release.runs_migrate(self.source)
+        self.runs_migrate = release.runs_migrate(self.old_version)
 
         # The names of the stores to empty, and the pairs to swap for tables that change fields.
-        self.dropped = [self.store_name(name) for name in self.drops]
-        self.renames = [
-            [self.store_name(name), self.store_name(step.source)]
-            for name, step in sorted(self.steps.items())
-            if name in release.tables and step.source != name
+        self.dropped_stores = [self.store_name(name) for name in self.drops]
+        self.swaps = [
+            [self.store_name(name), self.store_name(converter.source)]
+            for name, converter in sorted(self.converters.items())
+            if name in release.tables and converter.source != name
         ]
 
     def store_name(self, field: str) -> str:
@@ -57,12 +50,12 @@ class Plan:
 
     def holds(self, field: str) -> bool:
         """Whether anything is stored for a field of the old version."""
-        return field in self.stored.schema and self.lineage.holds(field, self.stored.schema)
+        return field in self.old_entry.schema and self.lineage.holds(field, self.old_entry.schema)
 
     def kept_fields(self) -> list[str]:
         """The fields that the new class takes over as they are."""
-        names = sorted(self.stored.schema.keys() - self.release.migrated)
-        return [name for name in names if not self.release.losses(name, self.stored)]
+        names = sorted(self.old_entry.schema.keys() - self.release.migrated)
+        return [name for name in names if not field_losses(self.release, name, self.old_entry)]
 
     def misread_fields(self) -> dict[str, list[str]]:
         """The fields that the new class declares with a type that does not fit, with the reasons.
@@ -70,9 +63,12 @@ class Plan:
         `migrate` may clear or replace those, but must not read them. That includes dropped fields,
         which it often reads in order to fill others.
         """
-        converted = {*self.steps, *(step.source for step in self.steps.values())}
+        converted = {
+            *self.converters,
+            *(converter.source for converter in self.converters.values()),
+        }
         names = filter(self.holds, sorted(self.release.schema.keys() - converted))
-        reasons = {name: self.release.losses(name, self.stored) for name in names}
+        reasons = {name: field_losses(self.release, name, self.old_entry) for name in names}
         return {name: found for name, found in reasons.items() if found}
 
     def check(self) -> None:
@@ -83,17 +79,17 @@ class Plan:
         self._check_source()
         self._check_unclaimed_converters()
         self._check_second_attempt()
-        if self.stored.schema:  # states of release 0.2 have none
-            for name in self.steps:
+        if self.old_entry.schema:  # states of release 0.2 have none
+            for name in self.converters:
                 self._check_converter(name)
         self._check_drops()
         self.check_targets()
 
     def _check_source(self) -> None:
         """Refuse a stored version that is neither the previous one nor listed in `earlier`."""
-        version, kind = self.release.version, self.release.shape.kind
-        earlier = [cls.machine_version or 1 for cls in kind.machine_earlier]
-        if self.source not in (version - 1, *earlier):
+        version, new_class = self.release.version, self.release.shape.kind
+        earlier = [cls.machine_version or 1 for cls in new_class.machine_earlier]
+        if self.old_version not in (version - 1, *earlier):
             raise CommandError(
                 f"this program lacks version {version - 1}; deploy that first, or "
                 "name the class of the stored version in earlier=[...]"
@@ -106,17 +102,17 @@ class Plan:
         then meets that class, an empty migration would turn 100 euros into 100 cents. A class
         that still has a migration may omit `earlier`, because published manuals allow that.
         """
-        has_migration = self.steps or self.drops or self.release.dropped or self.runs_migrate
-        if has_migration or self.source in self.lineage.releases:
+        has_migration = self.converters or self.drops or self.release.dropped or self.runs_migrate
+        if has_migration or self.old_version in self.lineage.releases:
             return
         version = self.release.version
         stores = stores_of(self.lineage.transaction.databases, self.lineage.name)
         # A machine that has stored only its version has no data to misread.
         if any(name != VERSION for store in stores for name in dict.keys(store.data)):
             raise CommandError(
-                f"the data have version {self.source}, but this program has neither that class nor "
-                f"a migration. Deploy the release that introduced version {version} first. If the "
-                "data need no change, name the old class in earlier=[...]"
+                f"the data have version {self.old_version}, but this program has neither that "
+                f"class nor a migration. Deploy the release that introduced version {version} "
+                "first. If the data need no change, name the old class in earlier=[...]"
             )
 
     def _check_unclaimed_converters(self) -> None:
@@ -140,67 +136,71 @@ class Plan:
         class V3(V1, earlier=[V2])    turns them back
         class V4(V2, earlier=[V3])    means cents, but what it inherits does not run again
         """
-        kind = self.release.shape.kind
-        stored = self.lineage.releases.get(self.source)
+        new_class = self.release.shape.kind
+        stored = self.lineage.releases.get(self.old_version)
         # There is no such risk if the class builds on the stored one, or has a `migrate` that is
         # due. Without the stored class, we cannot tell.
-        if stored is None or issubclass(kind, stored.shape.kind) or self.runs_migrate:
+        if stored is None or issubclass(new_class, stored.shape.kind) or self.runs_migrate:
             return
 
         for base in self.lineage.releases.values():
-            if base.shape.kind not in kind.__mro__[1:]:
+            if base.shape.kind not in new_class.__mro__[1:]:
                 continue
             undone = _fields_changed_by_both(base, stored)
             # With None, both classes have only a `migrate`, so we cannot name a field. Any
             # converter in the new class then satisfies this check.
-            if undone is None and not self.steps:
+            if undone is None and not self.converters:
                 raise CommandError(
-                    f"version {self.source} may have undone the `migrate` that this class "
+                    f"version {self.old_version} may have undone the `migrate` that this class "
                     "inherits, which does not run again. Add `def migrate(self, version): "
                     "super().migrate(version)`, or an empty `migrate` if the data need no change"
                 )
-            for name in sorted(filter(self.holds, (undone or set()) - {*self.steps, *self.drops})):
+            for name in sorted(
+                filter(self.holds, (undone or set()) - {*self.converters, *self.drops})
+            ):
                 raise CommandError(
-                    f"version {self.source} has converted {name} since the class that this one "
-                    "inherits from, whose converter does not run again; give this class its own "
-                    f"@converts({self.release.shape.attribute(name)!r})"
+                    f"version {self.old_version} has converted {name} since the class that this "
+                    "one inherits from, whose converter does not run again; give this class its "
+                    f"own @converts({self.release.shape.attribute(name)!r})"
                 )
 
     def _check_converter(self, name: str) -> None:
         """Refuse a converter that would misread its field's stored values or keys."""
-        step = self.steps[name]
-        if step.source not in self.stored.schema:
-            raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
+        converter = self.converters[name]
+        if converter.source not in self.old_entry.schema:
+            raise CommandError(
+                f"version {self.old_version} has no field {converter.source!r} to convert"
+            )
         for loss in self._converter_losses(name):
-            raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
+            raise CommandError(f"{converter.function.__name__} does not fit the data: {loss}")
 
         # A key is stored as text, which no converter sees. As an `int | str`, 7 comes back as "7".
-        old = self.stored.schema[step.source]
-        if name in self.release.tables and self.holds(step.source):
+        old = self.old_entry.schema[converter.source]
+        if name in self.release.tables and self.holds(converter.source):
             for loss in key_losses(name, old, self.release.schema[name]):
                 raise CommandError(with_remedy(loss, self.release, name, old))
 
     def _converter_losses(self, name: str) -> list[str]:
         """Why the type of a converter's parameter cannot take the stored values."""
-        source, description = self.steps[name].source, self.release.description
+        source, description = self.converters[name].source, self.release.description
         is_table = name in self.release.tables
 
         # Describe the field as the converter reads it: its parameter's type, under the new class's
-        # keys. The catalog may still describe types as release 0.8 does. Unlike `self.steps`,
+        # keys. The catalog may still describe types as release 0.8 does. Unlike `self.converters`,
         # `description.shape` then has that release's codecs, so that the two can be compared.
-        parameter = description.shape.steps[name].old
-        taken = stored_type(parameter, description.is_former)
-        names = labels(parameter.codec, "[]" if is_table else "", description.is_former)
+        parameter = description.shape.converters[name].old
+        taken = stored_type(parameter, description.is_legacy)
+        names = labels(parameter.codec, "[]" if is_table else "", description.is_legacy)
         if is_table:
             taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
             own = self.release.labels.get(name, {})
             names |= {path: label for path, label in own.items() if path.startswith(".keys()")}
 
         # This comparison is strict: the parameter may be wider, but may lack no recorded field.
-        problems = losses(source, self.stored.schema[source], taken)
+        problems = strict_losses(source, self.old_entry.schema[source], taken)
         # Records may still hold fields that an earlier release removed. A converter would lose
         # those in silence, so it must take them, or the class must drop them.
-        for path in sorted(self.stored.removed.keys() - record_fields(source, taken)):
+        for path in sorted(self.old_entry.removed.keys() - record_fields(source, taken)):
             inner = path.removeprefix(source)
             # The "." or "[" selects the paths inside `source`. `drops` names them under the target
             # field: if `users` becomes `people`, "users[].phone" is dropped as "people[].phone".
@@ -211,8 +211,8 @@ class Plan:
                 )
         # Even if the types fit, an enum member may have another number now, or have taken the
         # number of one that was rolled back.
-        problems = problems or relabelings(source, self.stored.labels.get(source, {}), names)
-        return problems or reuses(source, self.stored.withdrawn_from(source), names)
+        problems = problems or relabelings(source, self.old_entry.labels.get(source, {}), names)
+        return problems or reuses(source, self.old_entry.withdrawn_from(source), names)
 
     def _check_drops(self) -> None:
         """Refuse a `drops` that would delete nothing, or far more than its author seems to mean."""
@@ -222,14 +222,14 @@ class Plan:
             if (
                 attribute in self.drops
                 and attribute != stored
-                and attribute not in self.stored.schema
+                and attribute not in self.old_entry.schema
             ):
                 raise CommandError(f"drops takes stored names, and {attribute} is {stored!r} there")
 
         # Suppose `users` is still declared, and its records have only lost `phone`. An author who
         # writes drops=["users"] then probably means "users[].phone", and would lose all users.
         for name in filter(self.holds, self.drops):
-            old = record_fields(name, self.stored.schema[name])
+            old = record_fields(name, self.old_entry.schema[name])
             new = record_fields(name, self.release.schema.get(name, {}))
             if old - new and old & new:
                 raise CommandError(
@@ -242,9 +242,11 @@ class Plan:
 
         `_legacy` calls this by itself when it replays a migration from an old log.
         """
-        for name, step in self.steps.items():
-            if step.source != name and self.holds(name):
-                raise CommandError(f"converting {step.source} would overwrite the data in {name}")
+        for name, converter in self.converters.items():
+            if converter.source != name and self.holds(name):
+                raise CommandError(
+                    f"converting {converter.source} would overwrite the data in {name}"
+                )
 
 
 def _fields_changed_by_both(base: Release, later: Release) -> set[str] | None:
@@ -253,7 +255,7 @@ def _fields_changed_by_both(base: Release, later: Release) -> set[str] | None:
     We cannot see what a `migrate` changes. So a `migrate` counts only if `later` does not inherit
     from `base`, and may thus be undoing the work of `base`. Version 1 has no migration to undo.
     """
-    first, second = set(base.shape.steps), set(later.shape.steps)
+    first, second = set(base.shape.converters), set(later.shape.converters)
     if base.version == 1 or issubclass(later.shape.kind, base.shape.kind):
         return first & second
 

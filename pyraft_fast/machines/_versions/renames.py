@@ -23,7 +23,10 @@ from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._versions import catalog
-from pyraft_fast.machines._versions.evolution import KEEP, declaration_apart, is_stated_new
+from pyraft_fast.machines._versions.annotation_advice import KEEP_LIMITS, declaration_apart
+from pyraft_fast.machines._versions.carry_over import is_rollback
+from pyraft_fast.machines._versions.compatibility import evolution_of
+from pyraft_fast.machines._versions.evolution import is_stated_new
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import Type
@@ -53,12 +56,11 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
     if not (removed and added):
         return []
     # `declaration_apart` gives a line like `headline: Annotated[str, Stored(name="headline")]`.
-    # KEEP reminds the author to keep the field's limits and validators, which that line lacks.
     example = min(added)
     return [
         f"this release removes {_listed(removed)} and adds {_listed([*added])}, and no data are "
         "carried over. If they are unrelated, say so for each new field, as in "
-        f"`{declaration_apart(example, added[example])}`{KEEP}, or delete the old data with "
+        f"`{declaration_apart(example, added[example])}`{KEEP_LIMITS}, or delete the old data with "
         "`drops`. To keep the data, declare the old field again where it was. Another machine can "
         "use it through `self.other`, and a migration can convert or copy it"
     ]
@@ -70,8 +72,8 @@ def _changed_release(lineage: Lineage) -> Release | None:
     # A class with a `conflict` is refused anyway, with a message of its own.
     if release is None or lineage.conflict or _is_ready_made(release):
         return None
-    # A rollback (`is_former`) only brings back the fields of an earlier class.
-    if release.schema == lineage.entry.schema or lineage.is_former(release):
+    # A rollback only brings back the fields of an earlier class.
+    if release.schema == lineage.entry.schema or is_rollback(release, lineage.entry):
         return None
     if lineage.awaited() or (lineage.next and release.runs_migrate(lineage.version)):
         # A pending `migrate` may copy the data into the new fields. `awaited()` covers the case in
@@ -95,7 +97,7 @@ def _removed(lineage: Lineage, release: Release) -> Iterator[str]:
     for field in entry.schema:
         if _is_migrated(lineage, release, field) or not lineage.holds(field, entry.schema):
             continue
-        for path in release.evolution(field, entry).removed:
+        for path in evolution_of(release, field, entry).removed:
             if path not in release.dropped:
                 yield f"{lineage.name}.{path}"
 
@@ -107,7 +109,7 @@ def _added(lineage: Lineage, release: Release) -> Iterator[tuple[str, Type]]:
         if _is_migrated(lineage, release, field):
             continue
         if field in entry.schema:
-            for path, inner in release.evolution(field, entry).added.items():
+            for path, inner in evolution_of(release, field, entry).added.items():
                 yield f"{lineage.name}.{path}", inner
         # A removed field that is declared again gets its own data back, so it is not new.
         elif field not in entry.removed and not is_stated_new(field, release.shape.stated):

@@ -4,18 +4,19 @@
 type has changed, or replace the timers that wait. All of them raise CommandError.
 
 They look at the open write through its views. There, `changes` has the encoded items to store, with
-None for a removal. `held` has the mutable values that were fetched or assigned, and `set_names`
-tells which of those were assigned.
+None for a removal. `held` has the mutable values that were fetched or assigned, and
+`assigned_names` tells which of those were assigned.
 """
 
 from __future__ import annotations
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.timers import commands_in
+from pyraft_fast.machines._classes.timer_reports import commands_in
 from pyraft_fast.machines._state.containers import DefaultTable
+from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._versions.advice import with_remedy
+from pyraft_fast.machines._versions.compatibility import field_losses, timer_losses
 from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.schema import TABLE
 
@@ -26,16 +27,16 @@ def _is_replaced(view: StoreView, name: str) -> bool:
     Being in `changes` is not enough. An item that was only fetched (it is `held`) gets there too if
     the new type encodes it differently.
     """
-    return name in view.set_names or (name in view.changes and name not in view.held)
+    return name in view.assigned_names or (name in view.changes and name not in view.held)
 
 
 def check_losses(plan: Plan) -> None:
     """Refuse to leave data behind that the new class cannot read."""
     fields = plan.release.machine._fields
-    for name, stored in plan.stored.schema.items():
+    for name, stored in plan.old_entry.schema.items():
         if name in plan.release.migrated or not plan.holds(name):
             continue
-        for loss in plan.release.losses(name, plan.stored):
+        for loss in field_losses(plan.release, name, plan.old_entry):
             # The loss is harmless if `migrate` has replaced or removed every unexpired value.
             if TABLE in stored:
                 # If the new class has no such table, `migrate` cannot have reached its items.
@@ -56,22 +57,22 @@ def check_timers(plan: Plan) -> None:
     unless a converter or `migrate` has dealt with the timer.
     """
     shape = plan.release.shape
-    kept = {name for name, method in shape.methods.items() if method.serves(plan.source)}
-    for field in sorted(shape.timers.keys() - {*plan.steps, *plan.drops}):
+    kept = {name for name, method in shape.methods.items() if method.serves(plan.old_version)}
+    for field in sorted(shape.timers.keys() - {*plan.converters, *plan.drops}):
         table = plan.release.tables[field]
         # Count the stored timers by their write, without those that `migrate` has set, removed or
         # edited in place. `_is_replaced` would miss the edits. So any timer in `changes` counts as
         # dealt with, even if its arguments are the same.
-        waiting = commands_in(table, {*table.set_names, *table.changes})
+        waiting = commands_in(table, {*table.assigned_names, *table.changes})
         converting = f"change them with @converts({shape.attribute(field)!r})"
         for command in sorted(waiting):
-            for loss in plan.release.timer_losses(command, plan.stored):
+            for loss in timer_losses(plan.release, command, plan.old_entry):
                 raise CommandError(f"{loss}; {converting}")
         for command in sorted(waiting.keys() - kept):
-            advice = f"mark it since={plan.source} if its arguments mean the same"
+            advice = f"mark it since={plan.old_version} if its arguments mean the same"
             raise CommandError(
                 f"{waiting[command]:,} of the timers in {table.store_name} wait for {command!r} of "
-                f"version {plan.source}; {advice if command in shape.methods else 'keep it'}, "
+                f"version {plan.old_version}; {advice if command in shape.methods else 'keep it'}, "
                 f"or {converting}"
             )
 
@@ -80,7 +81,7 @@ def check_dropped(plan: Plan) -> None:
     """Refuse a `migrate` that stores values in a field which `drops` then deletes."""
     release = plan.release
     for field in sorted(release.schema.keys() & plan.drops):
-        view = release.part_of(field)
+        view = release.view_of(field)
         names = view.changes.keys() if field in release.tables else view.changes.keys() & {field}
         for name in names:
             if _has_new_data(view, name):

@@ -1,33 +1,26 @@
 """The log entries that change a machine's catalog entry, as every node applies them.
 
-An entry is `[name, machine, serial, step, *arguments]`, and `step` is a method of `MigrationSteps`.
-It takes effect only if the catalog entry still has that serial, so a step that is proposed twice,
-or by two leaders, runs once. The exception is DEFAULTS_STEP, which has no serial, leaves the
-catalog alone, and is safe to repeat (`_store_defaults`).
+A step takes effect only if the catalog entry still has the serial that it names. So one that is
+proposed twice, or by two leaders, runs once. The exception is `_store_defaults`, which is safe to
+repeat. Applying a step runs no converter and no `migrate`, so a node needs no class for it.
 
-Methods are looked up by the name in the log, so they cannot be renamed. The usual sequences are:
+Actions are looked up by the name in the log, so they cannot be renamed. The usual sequences are:
 
     a new class of the same version    note, fill ..., filled
     a small migration                  switched
     large converters                   load ..., switched, move ...
     a large `migrate`                  note (freeze), load ..., replace; in between, extend ...
 
-Each store has a *spare* store, named with the suffix SPARE. It holds new values until they are in
-place, or old data until `discard` has freed them. Between migrations, the leader discards the spare
-stores that `entry.spare` lists. No step runs a converter or `migrate`, so a node can apply them all
-without the machine's class.
-
-`Registry` makes a `MigrationSteps` for each log entry, and calls `apply`. A step's `data` is an
-encoded `CatalogEntry`. `databases.change(name, MIGRATE, function)` calls the function with that
-store and returns its result; MIGRATE is the command to which the digest attributes the change.
-`transaction.store` is the node's main database, whose `version` is the current log index.
+A spare store holds new values until they are in place, or old data until `discard` has freed them.
+Between migrations, the leader discards those that `entry.spare` lists. A switch keeps the converted
+values from that fate by listing their tables in `entry.converting` instead.
 """
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state import ttl_pause
@@ -42,25 +35,37 @@ from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_o
 from pyraft_fast.machines._versions.completion import is_unchanged
 from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
 from pyraft_fast.machines._versions.lineage import Lineage
-from pyraft_fast.machines._versions.migration import swap
+from pyraft_fast.machines._versions.stores import swap
 
 
-def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[Any]:
-    """Return the log entry for a machine's next step.
+class Step(NamedTuple):
+    """A parsed log entry, such as ["migrate", "shop", 7, "move", "orders", 4000]."""
 
-    `name` is MIGRATE, or COMPUTED_STEP if the write pipeline must first run `migrate`. In old logs,
-    it may be a longer text instead, `Release.step_name`, which has the class's version and a
-    checksum. Every node ran the migration then, and so needed that very class.
-    """
-    return [name, lineage.name, lineage.entry.serial, step, *arguments]
+    # MIGRATE, or COMPUTED_STEP for a switch whose `migrate` the leader's write pipeline must run.
+    # Old logs also have `Release.old_log_command` here.
+    command: str
+    machine: str
+    serial: int
+    action: str  # the name of a method of `MigrationSteps`
+    arguments: list[Any]
+
+    @classmethod
+    def parse(cls, words: list[Any]) -> Step:
+        command, machine, serial, action, *arguments = words
+        return cls(command, machine, serial, action, arguments)
 
 
-def _description(entry: CatalogEntry) -> tuple[Any, ...]:
+def step_words(lineage: Lineage, command: str, action: str, *arguments: Any) -> list[Any]:
+    """Return the log entry for a machine's next step."""
+    return [command, lineage.name, lineage.entry.serial, action, *arguments]
+
+
+def _recorded_class(entry: CatalogEntry) -> tuple[Any, ...]:
     return entry.version, entry.schema, entry.labels
 
 
 class MigrationSteps:
-    """Applies one entry. Each step returns the new catalog entry."""
+    """Applies one step. Each action returns the new catalog entry."""
 
     def __init__(
         self, transaction: MachineTransaction, machine: str, lineages: dict[str, Lineage]
@@ -70,19 +75,19 @@ class MigrationSteps:
         self._machine = machine
         self._lineages = lineages
         self._entry = entry_of(transaction.databases, machine)
-        # None unless this step switches the version. The cluster's *agreement* lists the version of
-        # each command, and this dict has the switch's changes to it. Only old logs have any.
-        self._commands: dict[str, Any] | None = None
+        self._has_switched = False
+        # A switch in an old log also changes the agreed version of each of the machine's commands.
+        self._command_changes: dict[str, Any] = {}
 
-    def apply(self, serial: int, step: str, *arguments: Any) -> None:
+    def apply(self, serial: int, action: str, *arguments: Any) -> None:
         """Run a step, unless another one came first."""
         before, store = self._entry, self._transaction.store
-        if step == DEFAULTS_STEP:
+        if action == DEFAULTS_STEP:
             self._store_defaults(serial, *arguments)
             return
         # Old logs have other steps, which `_legacy` applies. One that was proposed just before the
         # level rose may arrive here, and is ignored.
-        if serial != before.serial or not hasattr(self, step):
+        if serial != before.serial or not hasattr(self, action):
             return
 
         # The leader may have computed writes that follow in the log from the state before this
@@ -91,27 +96,27 @@ class MigrationSteps:
         lineage = self._lineages.get(self._machine)
         # These two decide which commands this node can run, so we compare them after the step.
         usable = lineage and (lineage.active, lineage.conflict)
-        after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
+        after: CatalogEntry = getattr(self, action)(*arguments).but(serial=serial + 1)
         # Nodes compare this digest, and so notice if the step has had another effect on one.
         store.outcome.add([after.version, after.converting])
         self._databases.change(
-            MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
+            MACHINES, MIGRATE, lambda catalog: catalog.put(self._machine, after.encode())
         )
 
         if lineage is not None:
-            # The leader's driver reads `last_step` to check that its own step was the one applied.
-            lineage.last_step = [step, *arguments]
+            # The leader's job reads `last_step` to check that its own step was the one applied.
+            lineage.last_step = [action, *arguments]
             lineage.follow_catalog()
-        if self._commands is not None:
-            self._announce_switch(lineage, self._commands)
-        elif lineage is not None and _description(before) != _description(after):
+        if self._has_switched:
+            self._announce_switch(lineage)
+        elif lineage is not None and _recorded_class(before) != _recorded_class(after):
             lineage.examine()
             lineage.start_views()
             if (lineage.active, lineage.conflict) != usable:
                 # Setting the same agreement makes the node look at its machines' commands again.
                 store.agree(store.agreement)
 
-    def _announce_switch(self, lineage: Lineage | None, changes: dict[str, Any]) -> None:
+    def _announce_switch(self, lineage: Lineage | None) -> None:
         """Tell the indexes, waiting callers, the feed and the node that the version has changed."""
         store = self._transaction.store
         if lineage is not None:
@@ -120,20 +125,19 @@ class MigrationSteps:
         if self._transaction.feed is not None:
             self._transaction.feed.replaced()
 
-        # A `meaning` is a command's encoded version, and an empty one removes the command. Even
-        # without changes, `agree` makes the node look at its machines' commands again. That runs
-        # `Registry.examine`, which checks the new class and starts its indexes.
+        # Even without changes, `agree` makes the node examine its machines again, which checks the
+        # new class and starts its indexes. `store.version` is the current log index.
         commands = {**store.agreement.commands}
-        for name, meaning in changes.items():
+        for name, encoded_version in self._command_changes.items():
             commands.pop(name, None)
-            if meaning:
-                commands[name] = read_value(meaning)
+            if encoded_version:
+                commands[name] = read_value(encoded_version)
         store.agree(store.agreement._replace(commands=commands, index=store.version))
 
-    def note(self, data: bytes) -> CatalogEntry:
+    def note(self, encoded_entry: bytes) -> CatalogEntry:
         """Store the entry that the leader has sent, with a new schema, a problem or a freeze."""
         # Only the steps that move items may change a conversion's progress.
-        entry = decode(data).but(converting=self._entry.converting)
+        entry = decode(encoded_entry).but(converting=self._entry.converting)
         # A note must not change the version of existing data. A machine that was empty when the
         # note was proposed may since have been written by a class of another version.
         is_current = stored_version(self._databases, self._machine) in (0, entry.version)
@@ -154,8 +158,8 @@ class MigrationSteps:
                     store.data.keep(name, new)
 
         self._databases.change(store_name, MIGRATE, put)
-        for view in self._transaction.views.get(store_name, ()):
-            view.update(items[::3])
+        for index in self._transaction.derived_views.get(store_name, ()):
+            index.update(items[::3])
         return self._entry
 
     def _store_defaults(self, version: int, store_name: str, items: list[Any]) -> None:
@@ -169,35 +173,35 @@ class MigrationSteps:
             outdate(self._transaction.store)
             self.fill(store_name, items)
 
-    def filled(self, field: str, has_generated: bool, *dropped: str) -> CatalogEntry:
+    def filled(self, field: str, restarts_feed: bool, *dropped: str) -> CatalogEntry:
         """Record that a field has all its defaults, and that the paths in `dropped` are deleted.
 
-        `fill` does not report to the feed. So with `has_generated`, the feed's readers start over.
-        Despite its name, the flag covers both kinds of default that a reader cannot work out:
-
-        - A generated default differs each time.
-        - A *first default* is the one that a record's field had when it was added. If one release
-          adds `vat = 19` and the next changes it to 7, items that still lack the field get 19. The
-          catalog keeps the 19 in `first_defaults` until this step, after which no item needs it.
+        `fill` does not report to the feed. So the leader sets `restarts_feed` if it has stored
+        defaults that the feed's readers cannot work out from their class.
         """
-        if has_generated and self._transaction.feed is not None:
+        if restarts_feed and self._transaction.feed is not None:
             self._transaction.feed.replaced()
-        removed = {path: kind for path, kind in self._entry.removed.items() if path not in dropped}
-        entry = self._entry.but(removed=removed, dropped=sorted({*self._entry.dropped, *dropped}))
-        first = {name: paths for name, paths in entry.first_defaults.items() if name != field}
-        return entry.but(complete=sorted({*entry.complete, field}), first_defaults=first)
+        entry = self._entry
+        return entry.but(
+            complete=sorted({*entry.complete, field}),
+            first_defaults={
+                name: paths for name, paths in entry.first_defaults.items() if name != field
+            },
+            dropped=sorted({*entry.dropped, *dropped}),
+            removed={path: old for path, old in entry.removed.items() if path not in dropped},
+        )
 
     # Converting in place; see `conversion`
 
     def switched(
         self,
-        data: bytes,
+        encoded_entry: bytes,
         renames: list[list[str]],
-        is_all: bool,
+        is_small: bool,
         values: dict[str, Any] | None,
         store_changes: Callable[[], None],
     ) -> CatalogEntry:
-        """Put the new version in charge. With `is_all`, move its values into place right away.
+        """Put the new version in charge. A small machine's values move into place at once.
 
         The last two arguments are not among the step's words. `Registry.finish_switch` adds them
         from the logged result of the leader's run of the migration. `values` has the converted
@@ -208,7 +212,7 @@ class MigrationSteps:
         """
         if values is None:
             return self._entry
-        entry = self._entry = decode(data)
+        entry = self._entry = decode(encoded_entry)
         # Indexes must stop before their tables' contents are swapped.
         if self._machine in self._lineages:
             self._lineages[self._machine].stop_views()
@@ -220,15 +224,13 @@ class MigrationSteps:
         # The order matters. These changes name the stores as they are after the swaps. They also
         # delete the spare value of each item that `migrate` has written, which would hide it.
         store_changes()
-        # The new entry no longer has the tables that `load` filled in `spare`, where `discard`
-        # would delete their new values. They are in `converting`, for `move`. Its `spare` lists the
-        # dropped tables: the swap empties them at once, and `discard` frees the items later.
+        # The new entry's `spare` lists the dropped tables. The swap empties them at once, and
+        # `discard` frees the items later.
         for store_name in entry.spare:
             swap(self._databases, store_name, store_name + SPARE)
 
-        # Any dict, even an empty one, makes `apply` announce the switch.
-        self._commands = {}
-        for table in entry.converting if is_all else ():
+        self._has_switched = True
+        for table in entry.converting if is_small else ():
             self._entry = self.move(table, sys.maxsize)
         return self._entry
 
@@ -252,13 +254,15 @@ class MigrationSteps:
             # negative share.
             return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
 
-        cursors = {
+        progress = {
             **self._entry.converting,
             table: self._databases.change(store_name, MIGRATE, put),
         }
         if not spare.data:
             spare.flush()
-        return self._entry.but(converting={name: at for name, at in cursors.items() if at < END})
+        return self._entry.but(
+            converting={name: done for name, done in progress.items() if done < END}
+        )
 
     # Spare stores and frozen machines. `load` and `discard` also serve conversions in place.
 
@@ -294,18 +298,18 @@ class MigrationSteps:
                 ttl_pause.extend_store(store, gap_ms, self._transaction.store.now_ms)
         return self._entry
 
-    def replace(self, data: bytes, commands: dict[str, Any]) -> CatalogEntry:
+    def replace(self, encoded_entry: bytes, command_changes: dict[str, Any]) -> CatalogEntry:
         """Switch after a large `migrate`: exchange each loaded spare store with its store.
 
-        The spare stores then have the old data, so they stay listed for `discard`. `commands` has
-        changes to the agreed versions of commands, and is empty except in old logs.
+        The spare stores then have the old data, so they stay listed for `discard`.
         """
         if not self._entry.is_frozen:  # another leader has called the migration off
             return self._entry
         for store_name in self._entry.spare:
             swap(self._databases, store_name, store_name + SPARE)
-        self._commands = commands
-        return decode(data).but(spare=self._entry.spare)
+        self._has_switched = True
+        self._command_changes = command_changes
+        return decode(encoded_entry).but(spare=self._entry.spare)
 
     def discard(self) -> CatalogEntry:
         """Delete some items of a spare store. Freeing them all at once would stall the node."""

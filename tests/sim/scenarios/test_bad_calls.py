@@ -14,7 +14,7 @@ from pyraft_fast._server.time_limits.suspects import SUSPECT_COMMAND_CALLS
 from pyraft_fast._server.time_limits.takeover import BUSY
 from pyraft_fast._server.time_limits.trials import CHILDREN_MAX
 from pyraft_fast._server.time_limits.watches import BUSY_SECONDS
-from pyraft_fast.machines._classes.timers import TimerTable
+from pyraft_fast.machines._classes.timer_table import TimerTable
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process
 from tests.sim.scenarios.proposals import Intercepted

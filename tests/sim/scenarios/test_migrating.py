@@ -11,8 +11,9 @@ import pytest
 from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 from pyraft_fast._tools.data.timeline import system_commands
-from pyraft_fast.machines._versions import completion, driver
+from pyraft_fast.machines._versions import completion
 from pyraft_fast.machines._versions.default_writer import DEFAULTS_STEP
+from pyraft_fast.machines._versions.migration_job import MigrationJob
 from tests.sim import seats
 from tests.sim.cluster import Cluster, Node
 from tests.unit.machines.bench import machine
@@ -61,15 +62,15 @@ def test_a_step_is_not_sent_if_another_has_overtaken_its_job(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A former leader's step deletes the converted items just before the switch."""
-    switch = driver.MigrationDriver._switch
+    switch = MigrationJob._switch
 
     def overtaken(self: Any, *arguments: Any) -> Any:
         if "discard" not in committed_steps(cluster):
-            self._cluster.propose([MIGRATE, "seats", self._lineage.entry.serial, "discard"])
+            self._context.cluster.propose([MIGRATE, "seats", self._lineage.entry.serial, "discard"])
             yield 0.1
         yield from switch(self, *arguments)
 
-    monkeypatch.setattr(driver.MigrationDriver, "_switch", overtaken)
+    monkeypatch.setattr(MigrationJob, "_switch", overtaken)
     with Cluster(1, machines=[First]) as cluster:
         cluster.client().call("seats.fill", 0, 10)
         deploy(cluster, [Second])

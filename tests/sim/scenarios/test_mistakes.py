@@ -13,7 +13,7 @@ import pytest
 from pyraft_fast import Machine, Timers, converts, read, write
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
-from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.worker.waiting import Wait, may_wait
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process
@@ -245,7 +245,7 @@ class CarefulFees(Fees, name="fees", version=2, earlier=[Fees]):
 def fork_with(monkeypatch, results):
     """A simulation has no forks."""
     child = SimpleNamespace(is_running=False, results=results, close=list)
-    monkeypatch.setattr(MigrationDriver, "_fork", lambda self, function: child)
+    monkeypatch.setattr(JobContext, "fork", lambda self, function: child)
 
 
 def test_an_unchanged_machine_cannot_pass_cents_to_the_class_that_takes_euros():
@@ -307,7 +307,7 @@ def test_the_machines_of_a_release_switch_together_or_not_at_all(monkeypatch, is
     def versions():
         return [one.version for one in node.host.machines.versions.lineages.values()][:2]
 
-    monkeypatch.setattr(MigrationDriver, "_save", slow_save)
+    monkeypatch.setattr(JobContext, "_save", slow_save)
     with Cluster(1, machines=[Bills, Till]) as cluster:
         cluster.client().call("fees.bill", int(is_late))
         cluster.restart(node := cluster.leader(), machines=[BillsInCents, NewTill])

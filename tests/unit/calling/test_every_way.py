@@ -19,7 +19,7 @@ from pydantic import AfterValidator
 from pyraft_fast import Machine, Node, read, write
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError, HandlerError
-from pyraft_fast.machines._values.value_type import VERBATIM
+from pyraft_fast.machines._values.conversions.words import VERBATIM
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import WAIT_SECONDS, free_port
 from tests.support.samples import examples

@@ -15,7 +15,7 @@ from pyraft_fast.client import Client
 from pyraft_fast.client._rules import PACKED
 from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import NoPerm, ReplyError
-from pyraft_fast.machines._values.value_type import PREPARED
+from pyraft_fast.machines._values.conversions.words import PREPARED
 from pyraft_fast.protocol._plain import ENCODED, TRACED, pack_plain, unpack_plain
 
 

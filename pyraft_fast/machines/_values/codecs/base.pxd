@@ -6,7 +6,7 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 
 cdef class Codec:
     cdef public object bare
-    cdef public bint is_mutable, is_foreign
+    cdef public bint is_mutable, is_unknown_to_msgspec
 
     cpdef lower(self, value, Purpose purpose)
     cpdef lift(self, data, Purpose purpose)

@@ -11,35 +11,28 @@ from msgspec import ValidationError
 
 from pyraft_fast._native._msgpack import Reader, Writer
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
-from pyraft_fast.machines._values.plain import (
-    decode,
-    encode,
-    plain,
-    rank,
-)
-from pyraft_fast.machines._values.purpose import (
-    LEGACY_STORE,
-    STORE,
-    Purpose,
-)
+from pyraft_fast.machines._values.plain import decode, encode, plain, rank
+from pyraft_fast.machines._values.purpose import LEGACY_STORE, STORE, Purpose
 
+TAG: Final = "@type"  # names the class of a value in a union of dataclasses
+GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
 SEQUENCES: Final = (list, tuple, set, frozenset)
 # The classes that may stand for a list. They include the views of a machine's dict.
 LIST_LIKE: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
 
 
-def prefix_path(error: Exception, step: str) -> ValidationError:
-    """Return the error with `step` at the start of its path, in msgspec's notation.
+def prefix_path(error: Exception, segment: str) -> ValidationError:
+    """Return the error with `segment` at the start of its path, in msgspec's notation.
 
-    Each codec adds its step as an error passes through it, so `$.count` grows to `$[2].count` and
-    then to `$.lines[2].count`.
+    Each codec adds its segment as an error passes through it, so `$.count` grows to `$[2].count`
+    and then to `$.lines[2].count`.
     """
     text, _, path = str(error).partition(" - at `$")
-    return ValidationError(f"{text} - at `${step}{path or '`'}")
+    return ValidationError(f"{text} - at `${segment}{path or '`'}")
 
 
 def unexpected(name: str, data: Any) -> ValidationError:
-    """Build the error for data that are not of the kind `name`, such as "array"."""
+    """Build the error for data that are not of the type `name`, such as "array"."""
     return ValidationError(f"Expected `{name}`, got `{type(data).__name__}`")
 
 
@@ -48,11 +41,11 @@ class Codec:
 
     def __init__(self) -> None:
         self.bare: Any = self  # the codec inside any `Checked` wrappers
-        self.is_mutable = False  # a value itself can be changed in place, whatever its parts
-        self.is_foreign = False  # msgspec does not know the type
+        self.is_mutable = False  # a value itself can be changed in place, whatever it holds
+        self.is_unknown_to_msgspec = False
 
     def children(self) -> abc.Iterable[Codec]:
-        """Return the codecs of the direct parts, without their constraints."""
+        """Return the codecs of the types directly inside, without their constraints."""
         return ()
 
     def walk(self, seen: set[Codec]) -> Iterator[Codec]:

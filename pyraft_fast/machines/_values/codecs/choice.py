@@ -6,7 +6,7 @@ alternative. In `Cat | Dog` both are maps, so each gets a *tag*:
 
     {"@type": "Dog", "name": "Rex"}
 
-Only records have room for a tag. A union such as `list[int] | set[int]` needs `rare_codecs.Tagged`
+Only records have room for a tag. A union such as `list[int] | set[int]` needs `tagged.Tagged`
 instead.
 """
 
@@ -20,26 +20,16 @@ from msgspec import ValidationError
 
 from pyraft_fast._native._msgpack import Reader, Writer
 from pyraft_fast.machines._values import models
-from pyraft_fast.machines._values.codecs.base import (
-    LIST_LIKE,
-    Codec,
-)
-from pyraft_fast.machines._values.codecs.containers import (
-    ItemsCodec,
-    TupleCodec,
-)
-from pyraft_fast.machines._values.codecs.record import TAG, RecordCodec
+from pyraft_fast.machines._values.codecs.base import LIST_LIKE, TAG, Codec
+from pyraft_fast.machines._values.codecs.containers import ItemsCodec, TupleCodec
+from pyraft_fast.machines._values.codecs.record import RecordCodec
 from pyraft_fast.machines._values.codecs.scalars import Scalar
-from pyraft_fast.machines._values.plain import (
-    to_json,
-)
-from pyraft_fast.machines._values.purpose import (
-    Purpose,
-)
+from pyraft_fast.machines._values.plain import to_json
+from pyraft_fast.machines._values.purpose import Purpose
 
 
 class Choice(Codec):
-    """A union in which some alternatives have parts. Raises TypeError if two look alike.
+    """A union in which some alternatives are compound. Raises TypeError if two look alike.
 
     `members` are the codecs of the alternatives, with all scalars merged into one. A record's tag
     is the name of its class, unless `names` has another, or it is a msgspec struct with a tag of
@@ -152,7 +142,9 @@ class Choice(Codec):
         return self._heads
 
     def fits(self, value: Any) -> bool:
-        if self.is_foreign:  # a subclass such as `Tagged`, whose values always need `lower`
+        if (
+            self.is_unknown_to_msgspec
+        ):  # a subclass such as `Tagged`, whose values always need `lower`
             return False
         for codec in self.members:  # noqa: SIM110
             if codec.fits(value):

@@ -7,7 +7,7 @@ from pyraft_fast.machines._values.purpose cimport Purpose
 cdef object UTC, datetime, Decimal
 
 
-cdef bint _is_among(kind, tuple classes) except -1
+cdef bint _is_among(cls, tuple classes) except -1
 
 
 cdef class Scalar(Codec):
@@ -17,7 +17,7 @@ cdef class Scalar(Codec):
     cdef tuple _classes, _unchanged_classes
     cdef set _readable_zones
     cdef bint _has_datetime, _has_decimal
-    cdef object _first, _verbatim, _decode, _decode_strictly
+    cdef object _likeliest_class, _verbatim_class, _decode, _decode_strictly
 
     cdef _lower_undeclared(self, value, Purpose purpose)
     cdef _spelled(self, value, Purpose purpose)
@@ -29,5 +29,5 @@ cdef class Scalar(Codec):
 
 @cython.final
 cdef class Anything(Scalar):
-    cdef lower_part(self, value, Purpose purpose)
-    cpdef lower_parts(self, value, Purpose purpose)
+    cdef lower_by_class(self, value, Purpose purpose)
+    cpdef lower_container(self, value, Purpose purpose)

@@ -1,5 +1,5 @@
 # cython: wraparound=False
-"""The codecs of types without parts, and of Any.
+"""The codecs of scalars, and of Any.
 
 Most scalars are their own data, and msgspec encodes them. This module handles the cases in which
 that would change a value. For example, msgpack moves a datetime to UTC, and msgspec reads the text
@@ -8,7 +8,8 @@ of a Decimal as a float if the union has both. It also gives equal keys the same
 To *spell* a value is to choose its data where several would do, such as 1.0 or 1 for a float.
 
 A pass with `is_legacy` must store and refuse exactly as release 0.6 does. So it does not call
-`leaves.standard`, which turns a number of numpy or a subclass without data into a standard value.
+`standard_values.standard`, which turns a number of numpy or a subclass without data into a standard
+value.
 """
 
 from __future__ import annotations
@@ -22,34 +23,24 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import msgspec
-from msgspec import inspect as kinds
+from msgspec import inspect as msgspec_types
 
 from pyraft_fast._native._msgpack import Reader, Writer, is_decimal
-from pyraft_fast.machines._values import leaves, models
-from pyraft_fast.machines._values.codecs.base import (
-    LIST_LIKE,
-    Codec,
-    shaped_like,
-)
-from pyraft_fast.machines._values.plain import (
-    decode,
-    descend,
-    encode,
-    plain,
-)
-from pyraft_fast.machines._values.purpose import (
-    Purpose,
-)
+from pyraft_fast.machines._values import enum_translation, models, standard_values, times
+from pyraft_fast.machines._values.codecs.base import LIST_LIKE, Codec, shaped_like
+from pyraft_fast.machines._values.plain import decode, descend, encode, plain
+from pyraft_fast.machines._values.purpose import Purpose
 from pyraft_fast.protocol._zoned_times import FOLDED, Real
 
 DECIMAL_NAN: Final = "Decimal('NaN') is refused, because comparing it raises an error"
 UTC: Final = timezone.utc
 BUFFERS: Final = (bytearray, memoryview)
 CLASSES: Final = {
-    kinds.NoneType: type(None), kinds.BoolType: bool, kinds.IntType: int, kinds.FloatType: float,
-    kinds.StrType: str, kinds.BytesType: bytes, kinds.DateTimeType: datetime, kinds.DateType: date,
-    kinds.TimeType: time, kinds.TimeDeltaType: timedelta, kinds.DecimalType: Decimal,
-    kinds.UUIDType: UUID,
+    msgspec_types.NoneType: type(None), msgspec_types.BoolType: bool, msgspec_types.IntType: int,
+    msgspec_types.FloatType: float, msgspec_types.StrType: str, msgspec_types.BytesType: bytes,
+    msgspec_types.DateTimeType: datetime, msgspec_types.DateType: date, msgspec_types.TimeType:
+    time, msgspec_types.TimeDeltaType: timedelta, msgspec_types.DecimalType: Decimal,
+    msgspec_types.UUIDType: UUID,
 }  # fmt: skip
 # The classes whose values may need a special spelling or a check, depending on the purpose.
 SPELLED: Final = (float, datetime, Decimal, time)
@@ -57,29 +48,29 @@ SPELLED: Final = (float, datetime, Decimal, time)
 
 def _alternatives_of(hint: Any) -> list[Any]:
     """msgspec's description of each type in a union, or of the one type."""
-    info = kinds.type_info(hint)
+    whole = msgspec_types.type_info(hint)
     alternatives = []
-    for part in getattr(info, "types", [info]):
-        part = getattr(part, "type", part)  # unwraps msgspec's `Metadata`
+    for info in getattr(whole, "types", [whole]):
+        info = getattr(info, "type", info)  # unwraps msgspec's `Metadata`
         # While a test uses freezegun, msgspec does not recognize the real datetime and date.
-        if part == kinds.CustomType(Real.datetime):
-            part = kinds.DateTimeType()
-        elif part == kinds.CustomType(Real.date):
-            part = kinds.DateType()
-        alternatives.append(part)
+        if info == msgspec_types.CustomType(Real.datetime):
+            info = msgspec_types.DateTimeType()
+        elif info == msgspec_types.CustomType(Real.date):
+            info = msgspec_types.DateType()
+        alternatives.append(info)
     return alternatives
 
 
-def _is_among(kind: Any, classes: tuple[type, ...]) -> bool:
-    """Whether `kind` is one of `classes`. There are few, so a loop is quicker than a set."""
+def _is_among(cls: Any, classes: tuple[type, ...]) -> bool:
+    """Whether `cls` is one of `classes`. There are few, so a loop is quicker than a set."""
     for other in classes:  # noqa: SIM110  # a generator is slow when compiled
-        if other is kind:
+        if other is cls:
             return True
     return False
 
 
 class Scalar(Codec):
-    """A type without parts, or a union of such types, like `int | str | None`."""
+    """A scalar type, or a union of such types, like `int | str | None`."""
 
     def __init__(self, hint: Any) -> None:
         Codec.__init__(self)
@@ -88,37 +79,41 @@ class Scalar(Codec):
 
         self._members: dict[Any, Any] = {}  # of enums and literals, by their data
         classes: set[Any] = set()
-        for part in self.infos:
-            if isinstance(part, kinds.CustomType | kinds.ExtType | kinds.RawType):
+        for info in self.infos:
+            if isinstance(
+                info, msgspec_types.CustomType | msgspec_types.ExtType | msgspec_types.RawType
+            ):
                 raise TypeError(
-                    f"a {getattr(part, 'cls', type(part)).__name__} cannot be stored or sent: use "
+                    f"a {getattr(info, 'cls', type(info)).__name__} cannot be stored or sent: use "
                     "numbers, strings, dates, enums, dataclasses, or types that pydantic can write "
                     "and read, and lists and dicts of these"
                 )
-            if isinstance(part, kinds.EnumType):
-                classes.add(part.cls)
-                self._members.update({member.value: member for member in part.cls})
-            elif isinstance(part, kinds.LiteralType):
-                self._members.update(zip(part.values, part.values, strict=True))
-            elif type(part) in CLASSES:
-                classes.add(CLASSES[type(part)])
+            if isinstance(info, msgspec_types.EnumType):
+                classes.add(info.cls)
+                self._members.update({member.value: member for member in info.cls})
+            elif isinstance(info, msgspec_types.LiteralType):
+                self._members.update(zip(info.values, info.values, strict=True))
+            elif type(info) in CLASSES:
+                classes.add(CLASSES[type(info)])
 
         self._classes = tuple(classes)
-        self._unchanged_classes = tuple([kind for kind in classes if not issubclass(kind, SPELLED)])
+        self._unchanged_classes = tuple([cls for cls in classes if not issubclass(cls, SPELLED)])
         self._has_datetime = datetime in classes
         self._has_decimal = Decimal in classes
         self._readable_zones: set[ZoneInfo] = set()
 
         # Shortcuts for the most likely class, whose values are their own data. `write` and `read`
         # skip `lower` and `lift` for it, unless this is a subclass, which may override those.
-        self._first = next(iter([kind for kind in (str, int, bytes) if kind in classes]), None)
-        self._verbatim = self._first if type(self) is Scalar else None
-        self.is_mutable = self.allows(kinds.AnyType, kinds.ByteArrayType)
+        self._likeliest_class = next(
+            iter([cls for cls in (str, int, bytes) if cls in classes]), None
+        )
+        self._verbatim_class = self._likeliest_class if type(self) is Scalar else None
+        self.is_mutable = self.allows(msgspec_types.AnyType, msgspec_types.ByteArrayType)
 
         # Answers carry True as 1. For `bool` the receiver converts that back, but for `bool | int`
         # or `Any` it cannot know which was meant. This flag lets `ValueType.reply` send real
         # booleans for such types, to Python callers that can read them.
-        self.hides_bools = self.allows(kinds.AnyType) or (
+        self.hides_bools = self.allows(msgspec_types.AnyType) or (
             bool in classes and len(classes - {type(None)}) + len(self._members) > 1
         )
 
@@ -130,23 +125,23 @@ class Scalar(Codec):
         return any([isinstance(info, wanted) for info in self.infos])  # noqa: C419
 
     def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
-        out.put(value if type(value) is self._verbatim else self.lower(value, purpose))
+        out.put(value if type(value) is self._verbatim_class else self.lower(value, purpose))
 
     def read(self, source: Reader, purpose: Purpose) -> Any:
         data = source.take()
-        return data if type(data) is self._verbatim else self.lift(data, purpose)
+        return data if type(data) is self._verbatim_class else self.lift(data, purpose)
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        kind = type(value)
-        if kind is self._first or _is_among(kind, self._unchanged_classes):
+        cls = type(value)
+        if cls is self._likeliest_class or _is_among(cls, self._unchanged_classes):
             return value
-        if not _is_among(kind, self._classes):
+        if not _is_among(cls, self._classes):
             return self._lower_undeclared(value, purpose)
         if purpose.is_local:
             return value
         data = self._spelled(value, purpose)
         # msgspec can read the datetimes that it encodes itself, so we check only our own spelling.
-        if kind is datetime and purpose.is_strict and data is not value:
+        if cls is datetime and purpose.is_strict and data is not value:
             self._check_zone(value, data, purpose)
         return data
 
@@ -164,30 +159,30 @@ class Scalar(Codec):
 
     def _lower_undeclared(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value whose class the type does not name, such as an int for a float."""
-        kind = type(value)
-        if kind is int and self.hint is float:
+        cls = type(value)
+        if cls is int and self.hint is float:
             return value + 0.0 if purpose.is_key else value  # as a key, 1 must look like 1.0
-        if (kind is str or kind is int) and value in self._members:
+        if (cls is str or cls is int) and value in self._members:
             return value
 
         # Where bytes are declared, the receiver would take a text for base64. So we send a str
         # argument as its bytes. A bytearray or a memoryview becomes bytes in every pass.
         if _is_among(bytes, self._classes):
-            if kind is str and purpose.is_call:
+            if cls is str and purpose.is_call:
                 return value.encode("utf-8", "surrogateescape")
-            if kind in BUFFERS:
+            if cls in BUFFERS:
                 return bytes(value)
 
         # A subclass that adds no data, or a number of numpy, counts as its standard class.
-        if not purpose.is_legacy and (standard := leaves.standard(value)) is not value:
+        if not purpose.is_legacy and (standard := standard_values.standard(value)) is not value:
             return self.lower(standard, purpose)
 
         # A migration may store `v1.State.PAID` in a field of type `v2.State`, whose numbers may
-        # differ. So `own_member` matches a member of another enum by its name, and raises if it
-        # would come back as an unrelated member. A pass that is stored but not strict skips this:
-        # it encodes without checks, to test whether a stored value has changed.
+        # differ. So `translate_member` matches a member of another enum by its name, and raises if
+        # it would come back as an unrelated member. A pass that is stored but not strict skips
+        # this: it encodes without checks, to test whether a stored value has changed.
         if isinstance(value, Enum) and (purpose.is_strict or not purpose.is_stored):
-            data = leaves.own_member(value, self._classes)
+            data = enum_translation.translate_member(value, self._classes)
         else:
             data = self._spelled(value, purpose)
         if purpose.is_strict:
@@ -212,7 +207,7 @@ class Scalar(Codec):
             if value.is_nan() and not purpose.is_answer:
                 raise TypeError(DECIMAL_NAN)
             if purpose.is_key:
-                return leaves.without_zeros(value)
+                return standard_values.without_zeros(value)
 
             # Outside the state, only arguments and answers between Python programs are lowered with
             # `has_zones`. Their ints may travel as text, like decimals. A stored int is never text,
@@ -224,7 +219,7 @@ class Scalar(Codec):
             return value
 
         if type(value) is time:
-            leaves.check_time(value)
+            times.check_time(value)
         return value
 
     def _spelled_datetime(self, value: Any, purpose: Purpose) -> Any:
@@ -232,7 +227,7 @@ class Scalar(Codec):
         if value.tzinfo is UTC or not _is_among(datetime, self._classes):
             return value
         if value.tzinfo is not None:
-            return leaves.lower_datetime(value, purpose)
+            return times.lower_datetime(value, purpose)
         if value.fold and purpose.has_folds and type(value) is datetime:
             # `fold` marks the hour that repeats when summer time ends. We record it by writing
             # FOLDED, a lowercase "t", between the date and the time. RFC 3339 allows that, so
@@ -248,23 +243,23 @@ class Scalar(Codec):
 
     def fits(self, value: Any) -> bool:
         # The flag marks types such as `EmailStr` or `Path`, for which `_classes` describes the
-        # stored form and not the declared type. False only keeps callers from taking a shortcut.
-        if self.is_foreign:
+        # stored data and not the declared type. False only keeps callers from taking a shortcut.
+        if self.is_unknown_to_msgspec:
             return False
-        kind = type(value)
-        if kind is self._first or _is_among(kind, self._classes):
+        cls = type(value)
+        if cls is self._likeliest_class or _is_among(cls, self._classes):
             return True
         # A string of a `Literal` fits. The value of an enum's member does not, since it would come
         # back as that member.
-        return kind is str and type(self._members.get(value)) is str
+        return cls is str and type(self._members.get(value)) is str
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
-        kind = type(data)
-        if kind is self._first or _is_among(kind, self._classes):
+        cls = type(data)
+        if cls is self._likeliest_class or _is_among(cls, self._classes):
             return data
-        if self._members and (kind is str or kind is int) and data in self._members:
+        if self._members and (cls is str or cls is int) and data in self._members:
             return self._members[data]
-        if kind is str and (value := self._lift_text(data, purpose)) is not None:
+        if cls is str and (value := self._lift_text(data, purpose)) is not None:
             return value
 
         # msgspec converts the rest. Stored data follow its rules for msgpack.
@@ -287,9 +282,9 @@ class Scalar(Codec):
         """
         if self._has_datetime:
             if purpose.has_zones and text.endswith("]"):  # as in "...[Europe/Paris 0]"
-                return leaves.lift_zoned(text, purpose)
+                return times.lift_zoned(text, purpose)
             if text[10:11] == FOLDED and not purpose.is_text:  # the separator after the date
-                return leaves.lift_folded(self._decode(encode(text)))
+                return times.lift_folded(self._decode(encode(text)))
 
         # A connection delivers bytes as text, which msgspec would take for base64.
         if purpose.is_answer and _is_among(bytes, self._classes):
@@ -311,38 +306,38 @@ class Anything(Scalar):
         Scalar.__init__(self, Any)
 
     def lower(self, value: Any, purpose: Purpose) -> Any:
-        data = self.lower_part(value, purpose)
+        data = self.lower_by_class(value, purpose)
         if purpose.is_strict and type(value) is not str:
             decode(encode(data))  # raises if it is unreadable, as with a dataclass for a key
         return plain(data) if purpose.is_local else data
 
-    def lower_part(self, value: Any, purpose: Purpose) -> Any:
+    def lower_by_class(self, value: Any, purpose: Purpose) -> Any:
         """Lower a value by its actual class. Sets are sorted, so that their bytes are stable."""
-        kind = type(value)
-        if kind is str or kind is int or kind is bool or value is None:
+        cls = type(value)
+        if cls is str or cls is int or cls is bool or value is None:
             return value
-        if not (kind is dict or kind is list or kind is float or purpose.is_legacy):
-            value = leaves.standard(value)
+        if not (cls is dict or cls is list or cls is float or purpose.is_legacy):
+            value = standard_values.standard(value)
         if isinstance(value, LIST_LIKE) or isinstance(value, abc.Mapping):  # noqa: SIM101
-            return descend(self.lower_parts, value, purpose)
-        if kind in BUFFERS:
+            return descend(self.lower_container, value, purpose)
+        if cls in BUFFERS:
             return bytes(value)
         if isinstance(value, float | Decimal):
             return self._spelled(value, purpose)
-        if purpose.is_shown and models.has_own_output(kind):
+        if purpose.is_shown and models.has_own_output(cls):
             return models.output_of(value)
         return value
 
-    def lower_parts(self, value: Any, purpose: Purpose) -> Any:
-        """Lower the parts of a container."""
+    def lower_container(self, value: Any, purpose: Purpose) -> Any:
+        """Lower the contents of a container."""
         if isinstance(value, LIST_LIKE):
-            return shaped_like(value, [self.lower_part(item, purpose) for item in value])
+            return shaped_like(value, [self.lower_by_class(item, purpose) for item in value])
         data = {}
         for key, item in value.items():
             name = key
             if type(key) is not str and type(key) is not int and not purpose.is_legacy:
-                name = leaves.standard(key)
-            data[name] = self.lower_part(item, purpose)
+                name = standard_values.standard(key)
+            data[name] = self.lower_by_class(item, purpose)
         return data
 
     def lift(self, data: Any, purpose: Purpose) -> Any:

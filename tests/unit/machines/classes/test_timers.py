@@ -15,7 +15,7 @@ from pyraft_fast import Machine, Timers, read, write
 from pyraft_fast._commands.admin import timers as admin
 from pyraft_fast._server.machine_writes.timers import BATCH_TIMERS_MAX
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._classes import timers
+from pyraft_fast.machines._classes import timer_table
 from pyraft_fast.machines._classes.timers import Timer
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench
@@ -412,7 +412,7 @@ def test_an_edited_timer_needs_a_time_zone_and_stops_no_node(monkeypatch) -> Non
         cluster[Desk].plan("bell", 100, "k")
         with pytest.raises(CommandError, match="`due` needs a datetime with a time zone"):
             cluster[Desk].postpone("k", datetime(2001, 3, 1))
-        monkeypatch.setattr(timers, "_check_due", lambda timer: None)  # as an earlier release
+        monkeypatch.setattr(timer_table, "_check_due", lambda timer: None)  # as an earlier release
         cluster[Desk].postpone("k", datetime(2001, 3, 1), "no number")
         cluster.pass_time(2)
         assert cluster[Desk].names() == ["bell"]

@@ -213,7 +213,7 @@ def test_readers_of_any_pace_come_to_the_same_state(
             if rng.random() < pace:
                 world.refusals = rng.randrange(3)
                 take(number, changes)
-        assert len(world.feed._records) <= 20
+        assert len(world.feed._buffer) <= 20
     world.refusals = 0
     for number, (changes, _) in enumerate(readers):
         take(number, changes)
@@ -249,14 +249,14 @@ def test_a_backlog_keeps_what_its_reader_has_yet_to_read(
     fill(100)
     assert [change.value for change in rest(roomy, world)] == [*range(100)]
     fill(1)
-    assert len(world.feed._records) == 10  # `tight` has not noticed yet that it fell behind
+    assert len(world.feed._buffer) == 10  # `tight` has not noticed yet that it fell behind
     assert next(tight).field is None
     del tight
     fill(100)
     assert [change.field for change in rest(roomy, world)] == [None]
     del roomy
     fill(20)
-    assert len(world.feed._records) == 5
+    assert len(world.feed._buffer) == 5
 
 
 def test_data_from_elsewhere_are_a_change_of_everything(world: World) -> None:
@@ -306,7 +306,7 @@ def test_a_state_of_an_earlier_version_is_reported_in_the_current_one(tmp_path: 
 def test_the_feed_records_nothing_without_readers(world: World) -> None:
     world("flags.set", "a")
     assert world.node.machines._transaction.feed is None
-    assert not world.feed._records
+    assert not world.feed._buffer
 
 
 def test_readers_wait_and_end_with_the_node(world: World) -> None:

@@ -273,7 +273,7 @@ def test_an_entry_made_from_a_generated_default_is_removed_again() -> None:
     old = Bench(machine({"t": dict[str, Line]}))
     old(lambda m: m.t.update(a=Line(item="pen")))
     run = Bench(machine({"t": dict[str, grown]}, {"order": Index("t", "id")}), before=old)
-    run(lambda m: m.t.views[0]._complete())
+    run(lambda m: m.t.derived_views[0].finish_build())
     run(lambda m: m.t.update(a=grown(item="ink")))
     assert run(lambda m: m.order.count()) == 1
 

@@ -235,7 +235,7 @@ class Player:
         try:
             words = written(send, send.words((eval(self._own(entry), self.names),), {}))
         except CommandError as error:  # text cannot carry binary data in an `Iterable`
-            assert "base64" in str(error) and send.parameters[0].form.traits.has_two_forms
+            assert "base64" in str(error) and send.parameters[0].form.traits.has_two_formats
             self._put(entry)
             return
         answer = self.cluster.command(send.pinned, words[1].decode())

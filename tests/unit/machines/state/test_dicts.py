@@ -178,9 +178,9 @@ def test_a_loop_keeps_values_with_a_part_of_an_unknown_class(part: object, kept:
         fetch=lambda name: held.setdefault(name, [part]),
         held=held,
         changes={},
-        set_names=set(),
+        assigned_names=set(),
         resizes=0,
-        transaction=SimpleNamespace(looks=[], rules=MachineRules(LEVEL)),
+        transaction=SimpleNamespace(read_set=[], rules=MachineRules(LEVEL)),
     )
     assert sum(map(len, Loop(table, iter("abc"), None, [], ()))) == 3
     assert len(held) == kept
@@ -210,9 +210,9 @@ def test_a_loop_that_removes_keys_goes_on_and_warns_once(
 @pytest.mark.parametrize("key", [(1, 2), (-1, 0), (2**64, -(2**70)), ("null", 1), ('é"\\\n', "")])
 def test_a_plain_pair_has_the_same_name_on_the_short_way(key: Any) -> None:
     def check(m: Any) -> None:
-        name = m.t.names.name(key)
+        name = m.t.key_form.name(key)
         assert m.t.plain_parts and m.t.name_of(key) == m.t.find_name(key) == name
-        assert m.t.key_of(name) == m.t.names.key(name) == key
+        assert m.t.key_of(name) == m.t.key_form.key(name) == key
 
     Bench(machine({"t": dict[tuple[type(key[0]), type(key[1])], int]}))(check)
 

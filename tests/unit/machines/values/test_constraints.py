@@ -21,7 +21,8 @@ from pydantic import BaseModel, ConfigDict, Field, PositiveInt
 from pyraft_fast import Index, Machine, converts, read, write
 from pyraft_fast.client._typed import check_arguments, written
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._classes.shape import Method, shape_of
+from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 

@@ -9,9 +9,9 @@ import pytest
 from msgspec import DecodeError
 
 from pyraft_fast import Index
+from pyraft_fast.machines._values.conversions.state import noting
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import STORE
-from pyraft_fast.machines._values.value_type import noting
 from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import pack_plain, pack_words, unpack_plain, unpack_words
 from tests.e2e.cluster import ROOT

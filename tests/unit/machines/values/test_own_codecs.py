@@ -21,7 +21,7 @@ from pyraft_fast._commands.state.rules import OWN_CODECS
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.plain import decode
-from pyraft_fast.machines._versions.schema import differences
+from pyraft_fast.machines._versions.strict_comparison import differences
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.specimens import Mixed, Open, Payment, Refund
 from tests.unit.machines.values.ways import answered, form_of, model, sent, stored

@@ -16,7 +16,8 @@ import pytest
 from pydantic import BaseModel
 from typing_extensions import TypeAliasType
 
-from pyraft_fast.machines._versions.schema import describe, labels
+from pyraft_fast.machines._versions.labels import labels
+from pyraft_fast.machines._versions.schema import describe
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.specimens import SPECIMENS, Comment, Mixed, Rate
 from tests.unit.machines.values.ways import answered, form_of, sent

@@ -27,7 +27,8 @@ from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.client._typed import check_arguments, written
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values.value_type import ValueType, noting
+from pyraft_fast.machines._values.conversions.state import noting
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values import ways

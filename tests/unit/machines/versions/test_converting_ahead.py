@@ -4,6 +4,7 @@ from pyraft_fast import converts
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.recording import record
 from pyraft_fast.machines._versions.steps import step_words
 from tests.unit.machines.bench import Base, Bench
 
@@ -34,6 +35,6 @@ def test_a_table_can_be_cleared_and_refilled_before_the_switch():
 
     bench(lambda m: (m.prices.clear(), m.prices.update({7: 2})))
 
-    switch = migration.switch_step(CatalogEntry(**lineage.record(lineage.newest)), is_all=True)
+    switch = migration.switch_step(CatalogEntry(**record(lineage, lineage.newest)), is_small=True)
     bench.versions.apply(None, step_words(lineage, COMPUTED_STEP, *switch))
     assert bench(lambda m: m.prices.copy()) == {7: 200}

@@ -16,6 +16,7 @@ from pyraft_fast.machines._changes import state_of
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.migration import Migration
 from tests.support.thresholds import using
 from tests.unit.machines.bench import Bench, machine
@@ -108,12 +109,9 @@ def test_a_step_that_would_fail_stays_out_of_the_log() -> None:
         assert run.lineage.entry.converting["places"] == words[-1]
 
     cluster: Any = SimpleNamespace(propose=propose, machine_offers=dict, loop=time)
+    context = JobContext(run.lineage, cluster, run.versions.executor)
     with pytest.raises(CommandError, match="a negative price"):
-        list(
-            islice(
-                MigrationDriver(run.lineage, cluster, run.versions.executor, list, list)._due(), 100
-            )
-        )
+        list(islice(MigrationDriver(context, list, list)._due(), 100))
 
 
 def test_a_note_does_not_move_the_cursor_back() -> None:

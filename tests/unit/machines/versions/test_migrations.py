@@ -15,6 +15,7 @@ from pyraft_fast import converts
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._reading import waiting_read
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.testing import Cluster
 from tests.support.manual import blocks
@@ -169,7 +170,7 @@ def test_other_machines_reach_only_the_class_in_charge() -> None:
 
 def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> None:
     run = Bench(Second, before=filled())
-    until = run.node.machines.reading(Second, lambda m: m.places["s1"].cents, (None, None))
+    until = waiting_read(run.lineage, lambda m: m.places["s1"].cents, None, None)
     whole = run.node.machines.reading(Second, lambda m: len(m.places))
     assert isinstance(until(), Wait)
     run.store.tracker.listeners.ask(dict.fromkeys(until().keys))

@@ -1,0 +1,166 @@
+"""Finds and checks the converters that carry a machine's fields over from its previous version.
+
+A converter must run once. If one that turns euros into cents ran again in the next version, prices
+would be a hundred times too high. So we leave out the converters that a class inherits from its
+earlier versions, and warn about those that it seems to have copied from them.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import ChainMap
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+from types import FunctionType
+from typing import Any, NamedTuple
+
+from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._classes.converts import Converter
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.type_hints import hint_with_stored, hints_of
+from pyraft_fast.machines._values.models import is_record
+from pyraft_fast.machines._values.value_type import ValueType
+
+logger = get_logger(__name__)
+
+
+class FieldMigration(NamedTuple):
+    """The converter of one field. It takes the values of the field `source`, of the type `old`."""
+
+    source: str
+    old: ValueType
+    function: Callable[[Any], Any]
+    # The function is annotated to return a record. If it turns a value into None, the migration
+    # takes that for a forgotten `return`, and fails.
+    returns_record: bool
+
+    # The names of the fields in the new type's records. It is empty here, and `_versions` sets it.
+    # Old data may already have such a field although `old` does not declare it, because another
+    # release has written it. The conversion must not lose that field.
+    kept: frozenset[str] = frozenset()
+
+
+def field_migrations(
+    machine_class: type[Machine], stored_names: dict[str, str], drops: list[str]
+) -> dict[str, FieldMigration]:
+    """Check a class's converters, and return them by the stored name of the field that they fill.
+
+    `stored_names` has the stored name of each attribute, and `drops` the fields to delete.
+    """
+    migrations: dict[str, FieldMigration] = {}
+    used = [*drops]
+    for name, member in _converters(machine_class):
+        where = f"{machine_class.__name__}.{name}"
+        hints = hints_of(member.function, where)
+        parameters = [*inspect.signature(member.function).parameters]
+        if machine_class.machine_version < 2:
+            raise ConfigError(f"{where}: a class that converts data needs version=2 or higher")
+        if member.field not in stored_names or name in stored_names:
+            raise ConfigError(f"{where} must convert a field, and have a name that no field has")
+        if len(parameters) != 1 or parameters[0] not in hints:
+            raise ConfigError(f"{where} must take only the old value, as in (old: OldType)")
+
+        field = stored_names[member.field]
+        # `converts` sets `source` to the attribute's name if none is given. The old values are then
+        # under the field's stored name. Any other `source` is taken as a stored name.
+        source = field if member.source == member.field else member.source
+        old = hint_with_stored(member.function, parameters[0], hints[parameters[0]], where)
+        migrations[field] = FieldMigration(
+            source=source,
+            old=ValueType(old, where, scope=(member.function,)),
+            function=member.function,
+            returns_record=is_record(hints.get("return")),
+        )
+        # This is a set, so that a converter that keeps its field's name counts only once.
+        used += {field, source}
+
+    for name in used:
+        if used.count(name) > 1:
+            raise ConfigError(f"{machine_class.__name__} converts or drops {name!r} more than once")
+    return migrations
+
+
+def _converters(machine_class: type[Machine]) -> Iterator[tuple[str, Converter]]:
+    """Yield the converters that belong to a class's own version, with their names.
+
+    In `class V3(V2)`, the converters of V2 and of its bases have run already, and must not run
+    again. Those of a mixin do count. A mixin is a base with another name and no version.
+    """
+    version = machine_class.machine_version
+    earlier = set[type]()
+    for base in machine_class.__mro__[1:]:
+        base_version = getattr(base, "machine_version", version)
+        # A base is an earlier version if it states another one. A base that states none counts as
+        # version 1 if it has our name, and otherwise as a mixin.
+        has_our_name = getattr(base, "machine_name", "") == machine_class.machine_name
+        if base_version != version and (base_version or has_our_name):
+            earlier.update(base.__mro__)
+    # A first version has nothing to convert, so it ignores inherited converters. We still yield
+    # those in its own body, so that `field_migrations` refuses them.
+    own = (
+        [cls for cls in machine_class.__mro__ if cls not in earlier]
+        if version > 1
+        else [machine_class]
+    )
+
+    members = ChainMap(*[dict(vars(cls)) for cls in own])
+    for name, member in members.items():
+        # A bare `@converts` takes the function for the field's name, and so leaves its decorator, a
+        # `partial`, in the class.
+        if isinstance(member, partial) and member.func is Converter:
+            raise ConfigError(
+                f'{machine_class.__name__}.{name} names no field, as in @converts("seats")'
+            )
+        if isinstance(member, staticmethod | classmethod | FunctionType):
+            member = inspect.unwrap(member)  # type: ignore[arg-type]  # a decorator above ours
+        if isinstance(member, Converter):
+            # A migration's plan reports the converters in `unclaimed` as never running. One under
+            # another decorator is still in that set, since its `__set_name__` was not called.
+            Converter.unclaimed.discard(member)
+            yield name, member
+
+
+def warn_of_repeated_steps(machine_class: type[Machine], fields: Collection[str]) -> None:
+    """Warn about each converter, `migrate` or entry of `drops` that an earlier version has too."""
+    for step, advice in _repeated_steps(machine_class, fields):
+        logger.warning(
+            "%s is also in the version before, so it changes the data a second time. If you have "
+            "only copied it, delete it before you deploy; otherwise %s",
+            step,
+            advice,
+        )
+
+
+def _repeated_steps(
+    machine_class: type[Machine], fields: Collection[str]
+) -> Iterator[tuple[str, str]]:
+    """The steps of a migration that the version before has too, and how to keep each on purpose.
+
+    A new version often starts as a copy of the last one's file, with its migration still in it.
+    """
+
+    def identity(converter: Converter) -> tuple[Any, ...]:
+        function = converter.function
+        return (
+            converter.field,
+            function.__name__,
+            fingerprint(function),
+            str(function.__annotations__),
+        )
+
+    # Version 1 has no migration that could have been copied.
+    for earlier in (
+        cls for cls in machine_class.machine_earlier if getattr(cls, "machine_version", 0) > 1
+    ):
+        before = [identity(converter) for _, converter in _converters(earlier)]
+        for name, converter in _converters(machine_class):
+            if identity(converter) in before:
+                yield f"{machine_class.__name__}.{name}", "rename it"
+        code = fingerprint(machine_class.migrate) if "migrate" in vars(machine_class) else 0
+        if code and code == fingerprint(earlier.migrate):
+            yield f"{machine_class.__name__}.migrate", "let it act only `if version == ...`"
+        # Dropping a name again does harm only if it is still a field, and so may have new data.
+        for name in sorted({*machine_class.machine_drops} & {*earlier.machine_drops} & {*fields}):
+            yield f"drops=[{name!r}] of {machine_class.__name__}", "clear that field in `migrate`"

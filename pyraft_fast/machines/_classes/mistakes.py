@@ -1,0 +1,90 @@
+"""Finds mistakes in a machine's class that Python accepts, and that would do harm later.
+
+A list without an annotation, for example, works on one node, but no other node sees its changes.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from types import CoroutineType, FunctionType
+from typing import Any
+
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._classes.machine import Command, Machine
+from pyraft_fast.machines._values.models import is_record
+from pyraft_fast.machines._values.record_classes import is_frozen
+
+logger = get_logger(__name__)
+
+
+def check_unannotated(machine_class: type[Machine], annotated_names: set[str]) -> None:
+    """Refuse class attributes that look like state and would differ from node to node."""
+    class_name = machine_class.__name__
+    for name, value in vars(machine_class).items():
+        is_exempt = name in annotated_names or name.startswith("__")
+        if not is_exempt and isinstance(value, list | dict | set | bytearray):
+            raise ConfigError(
+                f"{class_name}.{name} would not be replicated; to make it part of the state, "
+                f"annotate it, as in {name}: {type(value).__name__}[...]; a constant needs ClassVar"
+            )
+        cls = type(value)
+        if not is_exempt and (cls is deque or (is_record(cls) and not is_frozen(cls))):
+            logger.warning(
+                "changes to %s.%s would be lost: annotate it with its type to make it part of the "
+                "state, or with ClassVar if it is a constant",
+                class_name,
+                name,
+            )
+        if _wraps_command(name, value):
+            logger.warning(
+                "%s.%s is no command, because another decorator is above @write or @read; move it "
+                "below",
+                class_name,
+                name,
+            )
+
+
+def _wraps_command(name: str, value: Any) -> bool:
+    """Whether an attribute is a decorator's wrapper around the command of the same name."""
+    inner = [inspect.getattr_static(value, "__wrapped__", None)]
+    if isinstance(value, FunctionType):
+        for cell in value.__closure__ or ():
+            with suppress(ValueError):  # the cell is empty
+                inner.append(cell.cell_contents)
+    return any(type(wrapped) is Command and wrapped.__name__ == name for wrapped in inner)
+
+
+def check_synchronous(function: Callable[..., Any], called: str) -> None:
+    """Raise ConfigError for a coroutine or generator, whose body would run after the command."""
+    tests = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+    if any(test(function) for test in tests):
+        raise ConfigError(f"{called} must finish before it returns: make it a plain method")
+
+
+def check_finished(result: object) -> None:
+    """Raise TypeError for the result of an `async def` that a decorator has hidden."""
+    if isinstance(result, CoroutineType):
+        result.close()
+        raise TypeError(f"{result.__name__} must finish before it returns: make it a plain method")
+
+
+def warn_of_missing_version(machine_class: type[Machine]) -> None:
+    """Warn if a subclass of a versioned machine states no version, since none is inherited."""
+    if machine_class.machine_version:
+        return
+    for parent in machine_class.__mro__[1:]:
+        attributes = vars(parent)
+        if (
+            attributes.get("machine_name") == machine_class.machine_name
+            and attributes["machine_version"] > 1
+        ):
+            logger.warning(
+                "%s states no version, so it takes the data of version 1 without the migration of "
+                "%s; repeat version= and earlier=",
+                machine_class.__name__,
+                parent.__name__,
+            )

@@ -1,0 +1,252 @@
+"""Works out from a class's annotations how each of its fields is stored.
+
+    orders: dict[str, Order]    a table, with a form for its keys and one for its values
+    sold: int = 0               a single value, with a form, an encoded default and a descriptor
+    timers: Timers              a table of timers, with a hidden write that runs them
+
+A field has an `attribute` in its class, and a `name` under which it is stored. They differ after a
+renaming, as in `total: Annotated[int, Stored(name="sold")]`. `where` names a field for errors.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, MutableMapping
+from functools import partial
+from typing import Annotated, Any, Final, get_args, get_origin
+
+import msgspec
+
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._classes.machine import Command, Machine
+from pyraft_fast.machines._classes.timer_table import firing
+from pyraft_fast.machines._classes.timers import Timer, Timers
+from pyraft_fast.machines._classes.type_hints import field_form
+from pyraft_fast.machines._indexes.index import Index
+from pyraft_fast.machines._state.attributes import ImplicitField
+from pyraft_fast.machines._state.containers import CounterTable, DefaultTable, PausedTtlTable
+from pyraft_fast.machines._state.fields import Field
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.codecs import ItemsCodec, MapCodec
+from pyraft_fast.machines._values.constraints import check_of
+from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.places import spellings_of
+from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.rare_codecs import factory_of
+from pyraft_fast.machines._values.stored import split
+from pyraft_fast.machines._values.table import Leases, Table
+from pyraft_fast.machines._values.value_type import ValueType
+
+logger = get_logger(__name__)
+
+DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
+NO_DEFAULT: Final = inspect.Parameter.empty  # a field has no default, not even None
+# The field with the state's version, in a machine that states one.
+VERSION: Final = "@version"
+
+
+class StateFields:
+    """Collects the annotated fields of a class. Raises ConfigError."""
+
+    def __init__(self, machine_class: type[Machine]) -> None:
+        self._class = machine_class
+
+        # By attribute.
+        self.stored_names: dict[str, str] = {}
+        self.descriptors: dict[str, Field] = {}  # those to install in the class
+
+        # By stored name.
+        self.renamed: dict[str, str] = {}  # the attributes with a `Stored(name=...)`
+        self.tables: dict[str, tuple[ValueType, ValueType]] = {}  # the forms of keys and values
+        self.table_classes: dict[str, Callable[..., StoredDict]] = {}
+        self.timer_writes: dict[str, Command[Any, Any, Any]] = {}
+        self.single_values: dict[str, ValueType] = {}
+        self.defaults: dict[str, Any] = {}  # encoded
+        self.empties: set[str] = set()  # the collections that declare no default
+
+        if machine_class.machine_version:
+            self.single_values[VERSION] = ValueType(int, machine_class.__name__)
+
+    def add(self, attribute: str, hint: Any, annotated: Any) -> None:
+        """Add a field. `hint` is its bare type, and `annotated` its type with the metadata."""
+        annotated, stored = split(annotated)  # takes out the `Stored(...)`, if there is one
+        where = f"{self._class.__name__}.{attribute}"
+        default = _default(self._class, attribute)
+        if _is_field_specifier(default):
+            raise ConfigError(
+                f"{where}: a machine is no dataclass or model, so it takes no field(...). Leave "
+                "that out, since lists, sets and dicts begin empty, or write the default itself"
+            )
+
+        name = (stored and stored.name) or attribute
+        if name in self.stored_names.values():
+            raise ConfigError(f"{where}: another field is stored as {name!r}")
+        self.stored_names[attribute] = name
+        if stored and stored.name:
+            self.renamed[name] = attribute
+        # `Stored(missing=...)` gives the value for a state that lacks the field, as a default does.
+        if stored is not None and stored.missing is not msgspec.UNSET:
+            default = stored.missing
+
+        origin = get_origin(hint)
+        if Index in (hint, origin):
+            raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
+        if Timers in (hint, origin):
+            if default is not NO_DEFAULT:
+                raise ConfigError(f"{where}: timers need no default; set them in a write")
+            self.tables[name] = ValueType(str, where), ValueType(Timer, where)
+            self.timer_writes[name] = Command(
+                firing(attribute), is_write=True, waits=False, is_internal=True
+            )
+        elif hint in DICTS or origin in DICTS:
+            if default is not NO_DEFAULT and default:
+                raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
+            keys, values = _table_forms(self._class, attribute, hint, annotated)
+            self.tables[name] = keys, values
+            self.table_classes[name] = _table_class(where, origin or hint, default, values)
+        else:
+            self.single_values[name] = field_form(self._class, attribute, hint, annotated, where)
+            self.descriptors[attribute] = Field(name, default)
+            self._add_default(where, name, default)
+
+    def _add_default(self, where: str, name: str, default: Any) -> None:
+        """Encode a field's default. A collection without one begins empty."""
+        form = self.single_values[name]
+        if default is NO_DEFAULT and isinstance(form.codec, ItemsCodec | MapCodec):
+            self.empties.add(name)
+            self.defaults[name] = form.keep(factory_of(form.codec)())
+        elif default is not NO_DEFAULT:
+            try:
+                self.defaults[name] = form.keep(default)
+            except (msgspec.ValidationError, TypeError) as error:
+                raise ConfigError(
+                    f"{where}: the default {default!r} does not fit {form.title}: "
+                    f"{explained(error)}"
+                ) from None
+
+    def drop_record_field(self, path: str) -> bool:
+        """Handle an entry of `drops`, which names data to delete. Raises ConfigError.
+
+        For a field of a record, such as "tickets[].legacy", we tell the field's type and return
+        True. "[]" stands for each item of a dict or list. For a whole field of the machine, such as
+        "tickets", we return False, and leave it to the migration.
+        """
+        attribute = re.split(r"[.[]", path)[0]  # the machine's field: "tickets"
+        name = self.stored_names.get(attribute, attribute)
+        rest = path[len(attribute) :]
+        if name in self.tables and rest.startswith("[]") and "." in rest:
+            self._drop_inside(self.tables[name][1], f"{attribute}[]", rest[2:])
+        elif name in self.single_values and "." in rest:
+            self._drop_inside(self.single_values[name], attribute, rest)
+        elif rest:
+            raise ConfigError(
+                f"{self._class.__name__} cannot drop {path!r}: name a removed field of the records "
+                'in one of its fields, as in "tickets[].legacy"'
+            )
+        return bool(rest)
+
+    def _drop_inside(self, form: ValueType, start: str, given: str) -> None:
+        """Tell a type to delete the field at the path `given`. `start` is the path to that type."""
+        # The program may abbreviate a path, as with ".at.x" for ".at[0].x". So we get each full
+        # path that it may mean, and whether `given` is a valid way to name that. It is not if it
+        # enters a class from inside that class: for comments whose replies are comments,
+        # ".replies[].spam" must be written as ".spam".
+        spellings = spellings_of(form.codec, given)
+        valid_paths = [path for path, is_valid in spellings.items() if is_valid]
+
+        # A path that this type lacks is kept as given, since a converter's old type may have it.
+        form.traits.dropped.update(valid_paths or [given])
+        if spellings and not valid_paths:
+            logger.warning(
+                "%s drops nothing at %r; to drop that field at every depth, write %r",
+                self._class.__name__,
+                start + given,
+                start + min(spellings),
+            )
+
+
+def _table_forms(
+    machine_class: type[Machine], attribute: str, hint: Any, annotated: Any
+) -> tuple[ValueType, ValueType]:
+    """Return the forms of a dict's keys and values."""
+    where = f"{machine_class.__name__}.{attribute}"
+    if get_origin(annotated) is Annotated:
+        annotated, *metadata = get_args(annotated)
+        # Items are stored one by one, so nothing checks a constraint like `MaxLen` on the dict.
+        if check_of(dict, metadata, is_argument=False):
+            logger.warning("%s: only constraints on its keys and values are checked", where)
+
+    # A bare `dict` counts as `dict[str, Any]`, and the values of a `Counter` are integers.
+    implied_value = int if Counter in (hint, get_origin(hint)) else Any
+    bare_types = [*(get_args(hint) or [str]), implied_value]
+    annotated_types = [*(get_args(annotated) or [str]), implied_value]
+    keys = field_form(
+        machine_class, attribute, bare_types[0], annotated_types[0], f"{where}, its keys"
+    )
+    values = field_form(machine_class, attribute, bare_types[1], annotated_types[1], where)
+    _check_keys(keys, where)
+    return keys, values
+
+
+def _check_keys(keys: ValueType, where: str) -> None:
+    """Raise ConfigError for a type whose text cannot identify an item."""
+    # A *foreign* type is one that msgspec does not know. It can be a key only if it has no parts
+    # (its codec is `PseudoScalar`) and is immutable, like `Path`.
+    if keys.traits.is_unknown_to_msgspec and not (
+        isinstance(keys.codec, PseudoScalar) and keys.is_frozen
+    ):
+        raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
+    # `traits.stated` lists the key's fields with a `Stored(name=...)`. An item is found by the text
+    # of its key, which includes the names of those fields. With other names, a lookup would miss
+    # the stored item.
+    if keys.traits.stated:
+        raise ConfigError(f"{where}: the fields of a key cannot be renamed without a migration")
+
+    # Keys are compared by their stored text, so a handwritten `__eq__` has no effect. A generated
+    # one has a file name like "<string>", or no Python code at all.
+    for cls in keys.classes:
+        code = getattr(cls.__eq__, "__code__", None)
+        is_generated = getattr(code, "co_filename", "<").startswith("<")
+        if not is_generated:
+            logger.warning("%s compares keys by fields, and ignores %s.__eq__", where, cls.__name__)
+
+
+def _table_class(
+    where: str, origin: Any, default: Any, values: ValueType
+) -> Callable[..., StoredDict]:
+    """Return the constructor of the view for a dict, as its annotation `origin` asks."""
+    if isinstance(default, dict) and type(default) not in (dict, origin):
+        given = type(default).__name__
+        is_offered = type(default) in DICTS
+        advice = f"declare it as {given}[...]" if is_offered else "leave it out"
+        logger.warning(
+            "%s acts as its annotation says, and ignores the %s: %s", where, given, advice
+        )
+
+    if origin is not defaultdict:
+        # `Leases` is a table whose items do not age while the cluster is down.
+        return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
+    try:
+        factory = getattr(default, "default_factory", None) or factory_of(values.codec)
+    except TypeError:
+        raise ConfigError(
+            f"{where}: say what a missing key has, as in = defaultdict(lambda: ...)"
+        ) from None
+    return partial(DefaultTable, factory=factory)
+
+
+def _is_field_specifier(default: Any) -> bool:
+    """Whether this comes from the `field` of dataclasses or msgspec, or pydantic's `Field`."""
+    is_pydantic = type(default).__module__ == "pydantic.fields"
+    return is_pydantic or isinstance(default, (dataclasses.Field, type(msgspec.field())))
+
+
+def _default(machine_class: type[Machine], name: str) -> Any:
+    """A field's default, or NO_DEFAULT."""
+    value = inspect.getattr_static(machine_class, name, NO_DEFAULT)
+    # If a base class has been inspected already, a descriptor has taken the default's place.
+    return value.default if isinstance(value, Field | ImplicitField) else value

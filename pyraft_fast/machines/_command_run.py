@@ -1,0 +1,92 @@
+"""Builds the `CommandRun` that parses a call's arguments and runs one version of a method.
+
+`CommandRun` is compiled, and on the path of every call. So all that can be decided in advance is
+decided here, above all how little work each argument needs. A write's arguments were validated on
+its caller's node (`_preparation`), and need only be decoded. A read's must be validated too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.words import Words
+from pyraft_fast.machines._classes.machine import NothingYet
+from pyraft_fast.machines._classes.method import Method, Parameter
+from pyraft_fast.machines._execution.executor import MachineExecutor
+from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
+from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._values.arguments import keeping_unknown
+from pyraft_fast.machines._versions.admission import admit
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._waiting import waiting
+
+
+def make_run(
+    lineage: Lineage, release: Release, method: Method, executor: MachineExecutor
+) -> CommandRun:
+    """Return the object that runs `method`, which belongs to the class of `release`."""
+    transaction = lineage.transaction
+    unparsed_classes = [_unparsed_class(method, parameter) for parameter in method.parameters]
+    parsers = [_parser(transaction, method, parameter) for parameter in method.parameters]
+    variadic_parser = None if method.more is None else _parser(transaction, method, method.more)
+
+    def block_caller(words: Words, nothing: NothingYet) -> Wait:
+        return waiting(lineage, run, executor, words, nothing, method.is_write)
+
+    run: CommandRun = CommandRun(
+        transaction,
+        release.machine,
+        method.name,
+        method.positional,
+        unparsed_classes,
+        parsers,
+        variadic_parser,
+        method.answer,
+        block_caller,
+        method.waits,
+        partial(admit, lineage, release, method),
+    )
+
+    # This program's own callers use the newest class, and send this name. A read may answer them
+    # with that class's objects, which is faster than plain data.
+    if release is lineage.newest:
+        run.pinned_name = method.pinned
+    if method.is_write and release.version > 1:  # no migration leads to version 1
+        run.default_check = _missing_default_check(method)
+    return run
+
+
+def _unparsed_class(method: Method, parameter: Parameter) -> Any:
+    """Return the class, such as `int`, whose instances can skip the parser, or None."""
+    needs_validation = not method.is_write and parameter.intake is not None
+    return parameter.form.kind if parameter.form.is_simple and not needs_validation else None
+
+
+def _parser(
+    transaction: MachineTransaction, method: Method, parameter: Parameter
+) -> Callable[..., Any]:
+    """Return `read`, which only decodes a word, or the intake's `accept`, which validates too."""
+    if not method.is_write:
+        return parameter.read if parameter.intake is None else parameter.intake.accept
+    if not parameter.form.has_records:
+        return parameter.read
+    # A newer caller's record may have fields that our class lacks. They must be stored too.
+    return keeping_unknown(parameter.read, parameter.form, transaction.note_unknown)
+
+
+def _missing_default_check(method: Method) -> MissingDefaultCheck | None:
+    """Build the check for missing generated defaults, or return None if no argument has any.
+
+    A migration may add such a field to an argument's record after the call was prepared. The leader
+    can simply make up its value. But where every node runs the call, as in an old log, their values
+    would differ, so the check refuses it there.
+    """
+    forms = [parameter.form for parameter in method.parameters]
+    more = method.more.form if method.more else None
+    is_needed = any(form.has_generated for form in (*forms, more) if form)
+    return MissingDefaultCheck(forms, more) if is_needed else None

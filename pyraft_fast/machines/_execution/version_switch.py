@@ -1,0 +1,116 @@
+"""Passes each call of a command to the class that matches the machine's stored state.
+
+During an upgrade, a program has classes for several versions of a machine, its *lineage*. Each has
+its own `CommandRun` for a command. The machine's entry in the replicated *catalog* says which
+version is active. Each change to that entry stores a new object, so we can cache our choice for as
+long as we find the same object.
+
+A call's `words` are its name and its arguments. A Python caller *pins* the name to its own version,
+as in "orders.add@2".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyraft_fast._commands.machine_call import PROGRAM, source_of
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.computed import Executor
+from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast.errors import InvariantError
+from pyraft_fast.machines._execution.interfaces import Versions
+from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._state.transaction import MachineTransaction
+
+
+class VersionSwitch:
+    """Chooses among the `runs` of one command, which are given by version.
+
+    `arguments_min` has the number of arguments that each version needs.
+    `check_count(version, words)` raises TryAgain if a call has too many arguments for `version` but
+    not for the newest one, since it will work after the migration.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        lineage: Versions,
+        executor: Executor,
+        runs: dict[int, CommandRun],
+        arguments_min: dict[int, int],
+        check_count: Callable[[int, Words], None],
+    ) -> None:
+        self._name = name
+        self._lineage = lineage
+        self._executor = executor
+        self._runs = runs
+        self._arguments_min_by_version = arguments_min
+        self._check_count = check_count
+        self._newest_version = max(runs)
+        self._transaction: MachineTransaction = lineage.transaction
+        self._catalog = self._transaction.databases.enter(MACHINES).data
+        self._machine_name = lineage.name
+        self._active = 0  # the version in charge
+        self._active_entry: object = None  # the catalog entry that states it, if any does
+        self._run: CommandRun | None = None  # None if that version lacks the command
+        self._arguments_min = 0
+
+    def find(self, words: Words) -> CommandRun:
+        """The run of the version that is in charge. Raises if this node cannot run the call."""
+        entry = get_untracked(self._catalog, self._machine_name)
+        if entry is None or entry is not self._active_entry:
+            self._follow_catalog(entry)
+        # `conflict` says why this program cannot use the stored state. `refusal` may still return
+        # None, if the conflict concerns another version than the active one.
+        if self._run is None or self._lineage.conflict:
+            error = self._lineage.refusal(self._name)
+            if error is not None:
+                raise error
+
+        # `words` includes the name, hence `<=`. A pinned call may be short because it is meant for
+        # another version, which the run reports with a better error.
+        if len(words) <= self._arguments_min and "@" not in words[0]:
+            raise arity_error(self._name)
+        if self._active < self._newest_version:
+            self._check_count(self._active, words)
+        if self._run is None:
+            raise InvariantError(f"the lineage admits {self._name}, which its version lacks")
+        return self._run
+
+    def _follow_catalog(self, entry: object) -> None:
+        """Look up the active version, and remember it until the catalog entry changes."""
+        active = self._active = self._lineage.active
+        self._run = self._runs.get(active)
+        self._arguments_min = self._arguments_min_by_version.get(active, 0)
+        # An entry without a version does not decide which one is active, so it cannot be cached.
+        self._active_entry = entry if self._lineage.entry.version else None
+
+    def read(self, words: Words) -> Any:
+        """Run a read under its time limit, and guard a remote caller's against crashes too."""
+        run = self.find(words)
+
+        # A direct read runs in its caller's thread. If a command is open there already, a signal
+        # handler must have interrupted it.
+        if self._transaction.is_open and self._transaction.in_direct_read():
+            return self._read_in_between(run, words)
+        if source_of(words) is PROGRAM:  # the caller is in this process
+            return self._executor.guard.run_local_read(run, words)
+        return self._executor.guard.run_remote_read(run, words)
+
+    def _read_in_between(self, run: CommandRun, words: Words) -> Any:
+        """Run a signal handler's read, and let the read that it has interrupted go on.
+
+        Both use the node's one transaction, which the inner read renames and closes. So we open it
+        again afterwards. No change can be lost, since the outer command is a read too.
+        """
+        transaction = self._transaction
+        command = transaction.command
+        is_write = transaction.is_write
+        try:
+            return run.read(words)
+        finally:
+            transaction.command = command
+            transaction.is_write = is_write
+            transaction.is_open = True

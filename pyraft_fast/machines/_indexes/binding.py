@@ -1,0 +1,142 @@
+"""Connects a declared `Index` to one node's table, and catches queries that would mislead.
+
+`by_owner["ann"]` makes a new `Index` object for each subscript. They all share one `IndexBinding`,
+which has the entries, and remembers the warnings that it has logged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
+from typing import Any
+
+from pyraft_fast._native._index import name_in
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast.machines._indexes.entries import Entries, Layout, count_equal, fields_of_bound
+from pyraft_fast.machines._indexes.indexer import Indexer
+from pyraft_fast.machines._indexes.layers import TOP
+from pyraft_fast.machines._indexes.query import Query
+from pyraft_fast.machines._state.tables import StoredDict
+
+logger = get_logger(__name__)
+
+
+class IndexBinding:
+    """One index on one node.
+
+    The indexes of a table share their `Indexer`, so that a changed item is decoded only once.
+    """
+
+    def __init__(
+        self, table: StoredDict, fields: tuple[str, ...], unique: bool = False, name: str = ""
+    ) -> None:
+        # All versions of a class share the list `derived_views`, but each needs its own indexer.
+        known = [
+            view
+            for view in table.derived_views
+            if isinstance(view, Indexer) and view.table is table
+        ]
+        self.indexer = known[0] if known else Indexer(table)
+        self.entries = Entries(Layout(table.form, fields, table.key_form), unique, name)
+        self.indexer.add(self.entries)
+        # An index by keys that have no order has no columns. It still takes one subscript, so that
+        # the query can explain the problem.
+        self.field_count = len(self.entries.layout.queried) or 1
+        self.has_text_order = self.entries.layout.has_text_order
+        self._warnings: set[tuple[str, str]] = set()  # the (command, text) pairs that were logged
+
+    @property
+    def has_old_query_rules(self) -> bool:
+        """Whether every node runs this write, and some may lack our checks for misleading queries.
+
+        We must then skip those checks too. Otherwise the write would fail here and succeed on a
+        node with an earlier release, and their states would diverge.
+        """
+        return self.indexer.has_old_query_rules()
+
+    def fields_for_get(self) -> int:
+        """Return the length of the longest tuple for which `Index.get` runs a query.
+
+        A write that every node runs may select from an index by key only once the cluster's level
+        allows that. Until then, such a query raises TypeError, but `get((1, 2))` must give None, as
+        on nodes with an earlier release. Returning 1 makes `get` stop before the query.
+        """
+        if self.entries.layout.is_by_key and not self.indexer.has_key_ranges():
+            return 1
+        return self.field_count
+
+    def _warn(self, text: str) -> None:
+        command = self.indexer.table.transaction.command
+        if (command, text) not in self._warnings:
+            self._warnings.add((command, text))
+            logger.warning("%s %s", command, text)
+
+    def warn_lone_bound(self, method: str) -> None:
+        """Log, once for each command's name, that a query with one positional value is a range."""
+        name = self.entries.name
+        self._warn(
+            f"calls {name}.{method}(value), which also selects all greater values. For that value "
+            f"alone, write {name}[value].{method}(); for the range, {name}.{method}(low=value)"
+        )
+
+    def check_range(self, low: Any, high: Any, selected_fields: int) -> None:
+        """Raise TypeError for a range of numbers or addresses that are sorted by their text.
+
+        For other such types, like paths, the order of the text may be just what is meant. They get
+        a warning, unless the bound is itself text.
+        """
+        # The order does not matter for fields that the subscript or two equal bounds fix.
+        equal_fields = count_equal(low, high)
+        columns = self.entries.layout.columns[selected_fields + equal_fields :]
+        for bound in (low, high):
+            for column, value in zip(columns, fields_of_bound(bound)[equal_fields:], strict=False):
+                if not column.is_sorted_as_text:
+                    continue
+                problem = (
+                    f"{self.entries.name} sorts {'.'.join(column.path) or 'its values'} as text, "
+                    "in which 10 comes before 9. Index a property of a record that returns an int, "
+                    "a float or a str in the order that you need"
+                )
+                if column.misorders(value) and not self.has_old_query_rules:
+                    raise TypeError(f"this range would miss items, because {problem}")
+                if not isinstance(value, str):
+                    self._warn(f"asks for a range, but {problem}")
+
+    def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
+        """Return the names of the items within the bounds.
+
+        This and the next four methods stay because release 0.3 offers them.
+        """
+        return Query(self.indexer, self.entries, low, high, ()).names(reverse, limit, 0)
+
+    def count(self, low: Any, high: Any) -> int:
+        """How many items lie within the bounds."""
+        return Query(self.indexer, self.entries, low, high, ()).count()
+
+    def start(self) -> None:
+        """Begin to build the table's indexes."""
+        self.indexer.start()
+
+    def stop(self) -> None:
+        """Empty the table's indexes, and stop following it."""
+        self.indexer.stop()
+
+    def update(self, names: Iterable[str]) -> None:
+        """Follow a change to these items in the store."""
+        self.indexer.update(names)
+
+    def duplicates(self) -> Iterator[tuple[Any, Any]]:
+        """Yield the keys of neighbouring items with equal fields. Call it inside a command.
+
+        Even a unique index can have some, if they were stored before it was declared. We look only
+        at the stored entries, without any uncommitted changes.
+        """
+        self.indexer.table.note_full_scan()
+        self.indexer.prepare(self.entries)
+        # The range ends before the entries with a None, which never count as duplicates.
+        named = ((entry, name_in(entry)) for entry in self.entries.between(b"", TOP))
+        # Without its end, which identifies the item, an entry has only the indexed fields.
+        cut = ((entry.removesuffix(self.indexer.end_of(name)), name) for entry, name in named)
+        for (fields, name), (others, other) in pairwise(cut):
+            if fields == others:
+                yield self.indexer.table.key_of(name), self.indexer.table.key_of(other)

@@ -1,0 +1,34 @@
+cimport cython
+
+from pyraft_fast._native._index cimport entry_end, integers_order, key_order
+from pyraft_fast.machines._indexes.field_reader cimport FieldReader
+from pyraft_fast.machines._indexes.layers cimport Layer
+from pyraft_fast.machines._state.tables cimport StoredDict
+from pyraft_fast.machines._state.views cimport DerivedView
+
+
+cdef class CommittedIndexes(DerivedView):
+    cdef public list indexes
+    cdef readonly FieldReader reader
+    cdef public bint is_ready, sorts_keys
+    cdef Py_ssize_t _int_tuple_length
+    cdef public dict _indexed
+    cdef dict _saved_parts
+    cdef set _incomplete
+    cdef bint _has_warned
+    cdef list _layers
+
+    @cython.locals(indexed=dict, table=StoredDict, layer=Layer)
+    cpdef _refresh(self, names)
+    @cython.locals(at=Py_ssize_t, prefix=bytes)
+    cdef bint _add_undecoded(self, str name, stored) except -1
+    cdef bint _has_same_fields(self, str name, old, new) except -1
+    @cython.locals(reader=FieldReader)
+    cdef _replace_entries(self, str name, old, new)
+    cpdef part_of_stored(self, str name, stored)
+    cpdef committed_part(self, str name)
+    @cython.locals(table=StoredDict)
+    cpdef bytes end_of(self, str name)
+    cpdef list entries_from(self, index, str name, part)
+    cdef list _entries_of_stored(self, index, str name, stored)
+    cpdef list stored_entries(self, index, str name)

@@ -1,0 +1,224 @@
+"""Builds a table's indexes from its committed items, and keeps them up to date.
+
+The base class calls `_build` for the existing items, and `_refresh` whenever changes have been
+stored. To remove an item's old entries, we compute them again from its old stored value, to which
+we keep a reference. The `reader` gives a value's indexed part, and `...` stands for no part at all.
+
+An unreadable item or a failing property must not keep a log entry from being applied. So we only
+note those here, and the commands that depend on them get the error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Any, Final
+
+from pyraft_fast._native._ahead import warm_names
+from pyraft_fast._native._index import SortedEntries, entry_end, integers_order, key_order
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast.machines._indexes.entries import Entries
+from pyraft_fast.machines._indexes.field_reader import FieldReader
+from pyraft_fast.machines._indexes.layers import Layer
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.views import DerivedView
+
+logger = get_logger(__name__)
+
+SAMPLE_STRIDE: Final = 64  # a build begins with every 64th item
+
+
+class CommittedIndexes(DerivedView):
+    """The entries of all indexes of one table, so that a changed item is decoded only once."""
+
+    def __init__(self, table: StoredDict) -> None:
+        super().__init__(table)
+        self.indexes: list[Entries] = []
+        self.reader = FieldReader(table, [])
+        # Whether ties are sorted by the decoded keys, so that 9 comes before 10, and not by names.
+        self.sorts_keys = not table.has_str_keys
+        # The length of the keys, if they are tuples of ints. Those are sorted without decoding.
+        self._int_tuple_length = len(table.plain_parts) if str not in table.plain_parts else 0
+
+        self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
+        # The indexed parts that might come out differently if they were decoded again, as with a
+        # generated default or a property. Without them we could not find the entries to remove.
+        self._saved_parts: dict[str, Any] = {}
+        self._incomplete: set[str] = set()  # the items that lack a generated default
+        self._has_warned = False
+
+        # The subclass sets these for queries, and we invalidate them.
+        self.is_ready = False  # the build is done, and no item is unreadable or incomplete
+        self._layers: list[Layer] = []  # the `in_flight` layers of the indexes
+
+    def add(self, index: Entries) -> None:
+        """Add an index, before the first item."""
+        self.indexes.append(index)
+        self.reader = FieldReader(self.table, [each.layout for each in self.indexes])
+
+    # Following the store
+
+    def _clear(self) -> None:
+        for index in self.indexes:
+            index.sorted = SortedEntries()
+            index.gaps = {}
+            index.in_flight = None
+        self.is_ready = False
+        self._layers = []
+        self._indexed = {}
+        self._saved_parts = {}
+        self._incomplete = set()
+
+    def _build(self, names: list[str]) -> Iterator[None]:
+        """Add these items with a sample sort, since one large sort would stall the node.
+
+        We first insert a sample. Its pages then serve as buckets, which collect the other entries
+        unsorted. Finally each step sorts one bucket. No entry is removed meanwhile, since
+        `DerivedView` holds back the changed items until this method has finished.
+        """
+        yield from super()._build(names[::SAMPLE_STRIDE])
+        del names[::SAMPLE_STRIDE]
+        for index in self.indexes:
+            # From now on, `add` only appends to a bucket. Each `merge` sorts one of them.
+            index.sorted.defer()
+        yield from super()._build(names)
+        for index in self.indexes:
+            while index.sorted.merge():
+                yield
+
+    def _refresh(self, names: Collection[str]) -> None:
+        """Replace the entries of these items by those of the values that are now in the store."""
+        indexed = self._indexed
+        table = self.table
+        if len(names) > 2:
+            # Prefetch the items' slots in both dicts.
+            warm_names(indexed, names)
+            warm_names(table.data, names)
+
+        for name in names:
+            old = indexed.get(name)
+            new = table.committed_value(name)
+            if old is new:
+                continue
+
+            # A layer records how it differs from the stored entries, which are about to change.
+            # So it must look at the item again.
+            for layer in self._layers:
+                if name in layer.items:
+                    layer.unseen.add(name)
+
+            if old is None:
+                is_done = self._add_undecoded(name, new)
+            else:
+                is_done = self._has_same_fields(name, old, new)
+            if is_done:
+                indexed[name] = new
+            else:
+                self._replace_entries(name, old, new)
+
+    def _add_undecoded(self, name: str, stored: Any) -> bool:
+        """Give a new item its entries, or return False if it has to be decoded."""
+        prefixes = self.reader.plain_prefixes(stored)
+        if prefixes is None:
+            return False
+        end = self.end_of(name)
+        for at, prefix in enumerate(prefixes):
+            self.indexes[at].sorted.add(prefix + end)
+        return True
+
+    def _has_same_fields(self, name: str, old: Any, new: Any) -> bool:
+        """Whether the bytes alone show that an item keeps its entries."""
+        # A saved part may depend on more than the indexed bytes. With an indexed property, which
+        # can read any field, every item has one.
+        if self._saved_parts and name in self._saved_parts:
+            return False
+        old_bytes = self.reader.indexed_bytes(old)
+        return old_bytes is not None and old_bytes == self.reader.indexed_bytes(new)
+
+    def _replace_entries(self, name: str, old: Any, new: Any) -> None:
+        """Decode an item's old and new value, either of which may be None, and move its entries."""
+        before = after = ...
+        if old is not None:
+            before = self.part_of_stored(name, old)
+            self._saved_parts.pop(name, None)
+            self._incomplete.discard(name)
+            for index in self.indexes:
+                index.gaps.pop(name, None)
+            del self._indexed[name]
+
+        if new is not None:
+            reader = self.reader
+            after = reader.read(new)
+            self._indexed[name] = new
+            if reader.notes.lacks_generated:
+                self._incomplete.add(name)
+                self.is_ready = False
+            if reader.is_unreadable:
+                self._note_gaps(name, after)
+            if reader.notes.lacks_generated or reader.has_property or reader.has_retried:
+                self._saved_parts[name] = after
+            if reader.property_errors and not self._has_warned:
+                self._warn_failed_property(name)
+
+        end = self.end_of(name)
+        for index in self.indexes:
+            index.sorted.replace(
+                index.layout.extractors, index.layout.list_path, before, after, end
+            )
+
+    def _note_gaps(self, name: str, part: Any) -> None:
+        for index in self.indexes:
+            gap = index.layout.gap_of(part)
+            if gap is not None:
+                index.gaps[name] = gap
+                self.is_ready = False
+
+    def _warn_failed_property(self, name: str) -> None:
+        self._has_warned = True
+        logger.warning(
+            "an index leaves out %s[%.100r], and any other item like it: %s",
+            self.table.store_name,
+            name,
+            self.reader.property_errors[0],
+        )
+
+    # From an item to its entries
+
+    def part_of_stored(self, name: str, stored: Any) -> Any:
+        """Return the indexed part of a stored value, or `...` if that cannot be read."""
+        if self._saved_parts and name in self._saved_parts and self._indexed[name] is stored:
+            return self._saved_parts[name]
+        return self.reader.read(stored)
+
+    def committed_part(self, name: str) -> Any:
+        """The indexed part of an item that the indexes have."""
+        return self.part_of_stored(name, self._indexed[name])
+
+    def end_of(self, name: str) -> bytes:
+        """Return the end of an item's entries: its key's sort key, to break ties, and its name."""
+        table = self.table
+        try:
+            if not self.sorts_keys:
+                return entry_end(b"", name)
+            key = integers_order(name, self._int_tuple_length) if self._int_tuple_length else None
+            return entry_end(key or key_order(table.key_of(name)), name)
+        except (TypeError, ValueError):  # such keys have no order but that of their text
+            return entry_end(b"", name)
+
+    def entries_from(self, index: Entries, name: str, part: Any) -> list[bytes]:
+        """The entries of an item with this indexed part. `...` stands for no item."""
+        if part is ...:
+            return []
+        end = self.end_of(name)
+        return [prefix + end for prefix in index.layout.prefixes(part)]
+
+    def _entries_of_stored(self, index: Entries, name: str, stored: Any) -> list[bytes]:
+        if stored is None:
+            return []
+        prefixes = self.reader.plain_prefixes(stored)
+        if prefixes is not None:
+            return [prefixes[self.indexes.index(index)] + self.end_of(name)]
+        return self.entries_from(index, name, self.part_of_stored(name, stored))
+
+    def stored_entries(self, index: Entries, name: str) -> list[bytes]:
+        """The entries that an index has for an item."""
+        return self._entries_of_stored(index, name, self._indexed.get(name))

@@ -1,0 +1,32 @@
+cimport cython
+
+from pyraft_fast._commands.state.results cimport store_change
+from pyraft_fast._native._keyspace cimport asked, get_untracked
+from pyraft_fast.machines._state.overlay cimport Overlay
+from pyraft_fast.machines._state.transaction cimport MachineTransaction
+from pyraft_fast.machines._state.write_set cimport WriteSet
+from pyraft_fast.machines._values.value_type cimport ValueType
+
+
+cdef class EncodedStore(WriteSet):
+    cdef public MachineTransaction transaction
+    cdef public object data, stored_deadlines
+    cdef tuple _as_tuple
+    cdef public object conversion, first_defaults
+    cdef public bint may_drop
+
+    cpdef enter(self)
+    cpdef ValueType form_of(self, str name)
+    @cython.locals(overlay=Overlay)
+    cdef stored_value(self, str name)
+    cpdef committed_value(self, str name)
+    cpdef bint has_deadlines(self) except -1
+    cpdef stored_deadline(self, str name)
+    @cython.locals(changes=dict, deadlines=dict)
+    cpdef capture(self, list captured)
+    cpdef store_logged(self, store)
+    cpdef store_directly(self, store)
+    @cython.locals(data=object, stored_deadlines=object)
+    cdef _write(self, store)
+    cdef _report(self)
+    cpdef touched(self, names)

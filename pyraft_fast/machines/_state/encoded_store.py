@@ -1,0 +1,240 @@
+"""Reads and writes a store's items in their encoded form, without knowing their types.
+
+A command's changes, which the base class `WriteSet` holds, reach the store in one of two ways:
+
+    a write in the pipeline         `capture` on the leader, the log, `store_logged` on every node
+    a write that every node runs    `store_directly`
+
+No types are needed for that, so a node can apply the log even if its program lacks the machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from itertools import filterfalse
+from typing import Any, Final
+
+from pyraft_fast._commands.state.results import StoreChange, store_change
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._keyspace import asked, get_untracked
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._state.interfaces import EarlierDefaults, ItemConversion
+from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._state.write_set import WriteSet
+from pyraft_fast.machines._values.value_type import ValueType
+
+NO_NAMES: Final[frozenset[str]] = frozenset()
+
+
+class EncodedStore(WriteSet):
+    """One store, as part of its node's transaction."""
+
+    def __init__(self, store_name: str, transaction: MachineTransaction) -> None:
+        store = transaction.databases.enter(store_name)
+        super().__init__(store_name, store, transaction.derived_views.setdefault(store_name, []))
+        self.transaction = transaction
+        self.data: Any = store.data
+        self.stored_deadlines: Any = store.deadlines
+        self._as_tuple = (self,)  # spares most commands a new tuple for `transaction.write_sets`
+
+        # `_versions` sets these when the machine's class has changed.
+        self.conversion: ItemConversion | None = None  # while converted values are in a spare store
+        self.first_defaults: EarlierDefaults | None = None  # if the class has changed a default
+        # Whether writes delete the fields in the class's `drops`. They wait until all nodes have
+        # those `drops`, since a release on only some nodes may still be rolled back.
+        self.may_drop = True
+
+    def enter(self) -> None:
+        """Join the running command's transaction. Raises RuntimeError if no command runs."""
+        transaction = self.transaction
+        if not transaction.is_open:
+            raise RuntimeError(
+                f"{self.store_name} can be used by the commands of its machine alone, "
+                "while they run"
+            )
+        if self.stored_deadlines:
+            transaction.databases.enter(self.store_name)  # sets its clock to the command's time
+        if transaction.overlays is not None:
+            self.overlay = transaction.overlay_of(self.store_name)
+        transaction.write_sets += self._as_tuple
+        self.is_used = True
+
+    # For subclasses, which know the types
+
+    def form_of(self, name: str) -> ValueType:
+        """Return the type that the class declares for an item."""
+        raise NotImplementedError
+
+    def warn_growing(self, name: str, value: Any) -> None:
+        """Called when a write has made a large value larger. Subclasses warn about that."""
+
+    # Reading
+
+    def stored_value(self, name: str) -> Any:
+        """Return an item's stored value without this command's changes, or None if it has none."""
+        overlay = self.overlay
+        if overlay is not None:
+            stored = overlay.find(name)
+        elif self.stored_deadlines:
+            stored = self.store.find(name)  # this hides an expired item
+        else:
+            stored = get_untracked(self.data, name)
+
+        # After a migration's switch, the store may still have the old version's value. A change in
+        # flight comes from the new version, and needs no conversion.
+        if self.conversion is None or stored is None or (overlay and name in overlay.items):
+            return stored if self.first_defaults is None else self.with_first_defaults(name, stored)
+        return self.conversion.current(name, stored)
+
+    def committed_value(self, name: str) -> Any:
+        """Return an item's value for indexes: without changes in flight, and even if expired."""
+        stored = get_untracked(self.data, name)
+        if self.conversion is None or stored is None:
+            return stored if self.first_defaults is None else self.with_first_defaults(name, stored)
+        try:
+            return self.conversion.current(name, stored)
+        except CommandError:  # commands that fetch this item report the error
+            return None
+
+    def with_first_defaults(self, name: str, stored: Any) -> Any:
+        """Give absent fields the default with which they were added, if it has changed since.
+
+        An order that was stored without `fee: int = 0` keeps a fee of 0 under `fee: int = 5`.
+        """
+        if self.first_defaults is None or stored is None:
+            return stored
+        return self.first_defaults.completed(self.form_of(name), stored)
+
+    def has_deadlines(self) -> bool:
+        """Whether any item may expire, not counting what the running command has set."""
+        if self.stored_deadlines:
+            return True
+        return self.overlay is not None and bool(self.overlay.deadlines)
+
+    def stored_deadline(self, name: str) -> int | None:
+        """An item's deadline before this command."""
+        if self.overlay is not None:
+            return self.overlay.deadline_of(name)
+        deadline: int | None = self.stored_deadlines.get(name)
+        return deadline
+
+    # Writing
+
+    def capture(self, captured: list[StoreChange]) -> None:
+        """Append the command's changes to `captured`, for the log."""
+        changes = dict(self.changes)
+
+        # In the log, a changed item loses its deadline unless one is listed. So we list those of
+        # the items that were changed in place, and need not list None for a changed item.
+        deadlines = {}
+        if self.held and self.has_deadlines():
+            for name in self.held:
+                if name in changes and name not in self.assigned_names:
+                    deadlines[name] = self.stored_deadline(name)
+        if self.deadlines:
+            deadlines.update(self.deadlines)
+        if deadlines:
+            for name in changes:
+                if deadlines.get(name, 0) is None:
+                    del deadlines[name]
+
+        removed: Collection[str] = NO_NAMES
+        if self.removed:  # handed over, since `clear` may have put a million names there
+            removed, self.removed = self.removed, set()
+        captured.append(store_change(self.store_name, changes, deadlines, removed))
+
+        # `stored_value` prefers a converted value in the spare store, which would hide the one
+        # written here. So the same entry deletes these names there.
+        if self.conversion is not None and changes:
+            spare_name = str(self.conversion.spare.number)
+            captured.append(store_change(spare_name, dict.fromkeys(changes), {}, ()))
+
+    def clear_for_logged(self, new_items: dict[str, Any]) -> None:
+        """Prepare for `store_logged`, if a change removes all items and then sets `new_items`.
+
+        We empty the store at once if the level allows it. Otherwise, we list each item as removed,
+        for `store_logged` to delete. The feed and blocked callers need that list in either case.
+        """
+        transaction = self.transaction
+        flushes = transaction.rules.flushes_tables
+        has_blocked_callers = asked(transaction.tracker)
+        if not flushes or transaction.feed is not None or has_blocked_callers:
+            self.removed.update(self.data)
+            self.changes.update(dict.fromkeys(filterfalse(new_items.__contains__, self.data)))
+        if flushes:
+            # With True, `flush` frees the items in the background.
+            transaction.databases.change(
+                self.store_name, "machines", lambda store: store.flush(True)
+            )
+            for derived in self.derived_views:
+                derived.restart()
+
+    def store_logged(self, store: Store) -> None:
+        """Store changes from the log, which the caller has put into `changes` and `deadlines`.
+
+        Unlike `store_directly`, this need not discard converted values: `capture` has added their
+        removal from the spare store to the same log entry.
+        """
+        self._write(store)
+        self._report()
+
+    def store_directly(self, store: Store) -> None:
+        """Store the changes of a write that every node runs."""
+        # Nodes compare this digest, to notice if the write has done something else on one of them.
+        self.transaction.outcome.add_items(self.store_name, self.changes, self.deadlines)
+        self._write(store)
+        if self.conversion is not None:
+            self.conversion.written(self.changes)
+        self._report()
+
+    def _write(self, store: Store) -> None:
+        """Change the store. Replaced items lose their expiry; items changed in place keep it."""
+        data = self.data
+        stored_deadlines = self.stored_deadlines
+        for name, stored in self.changes.items():
+            if stored is None:
+                store.delete(name)
+            elif self.held and name in self.held and name not in self.assigned_names:
+                data.keep(name, stored)  # sets the value, and leaves its deadline
+            else:
+                if self.removed and name in self.removed:
+                    store.delete(name)  # so that it moves to the end
+                data[name] = stored
+                if stored_deadlines and name in stored_deadlines and name not in self.deadlines:
+                    del stored_deadlines[name]
+
+        if self.deadlines:
+            for name, deadline in self.deadlines.items():
+                if deadline is None:
+                    store.clear_ttl(name)
+                elif name in data:
+                    store.set_deadline(name, deadline)
+
+    # Reporting
+
+    def _report(self) -> None:
+        """Tell the derived views, the change feed and blocked callers about the changes."""
+        for derived in self.derived_views:
+            derived.update(self.changes)
+        # The feed's readers need the items' types, which a bare `EncodedStore` does not know.
+        has_types = type(self) is not EncodedStore
+        if has_types and self.transaction.feed is not None:
+            self.transaction.feed.changed(self)
+        self.touched(self.changes)
+
+    def touched(self, names: Iterable[str]) -> None:
+        """Wake the callers that wait for these items."""
+        tracker = self.transaction.tracker
+        if not asked(tracker):  # no caller is blocked
+            return
+        for name in names:
+            tracker.listeners.touch(self.machine_key)
+            tracker.listeners.touch((self.store_name, name))
+
+    def expired(self, name: str) -> None:
+        """Report an expired item to the derived views, the change feed and blocked callers."""
+        for derived in self.derived_views:
+            derived.update((name,))
+        if self.transaction.feed is not None:
+            self.transaction.feed.expired(self, name)
+        self.touched((name,))

@@ -1,0 +1,105 @@
+"""Encodes an item for the log, without losing the parts that only another release can read.
+
+Suppose a newer release has stored {"state": "open", "note": "fragile"}, and our `Order` has no
+`note`. The decoded object has no room for that unknown field, so encoding it would lose the note.
+`transaction.unknown` prevents that. Its `fetch` decodes a value and saves each record's unknown
+fields, and its `keep` encodes a value and puts them back:
+
+    self.orders[7].state = "paid"                    a fetched record gets its own note again
+    self.orders[7] = Order()                         a new one inherits the note, with a warning
+    del self.orders[7]; self.orders[7] = Order()     after a removal, it inherits nothing
+
+The result depends on this node's program, so only a write in the pipeline does this.
+
+In this module, `before` is the stored value from which `value` was decoded, or None if the command
+has assigned `value`.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from pyraft_fast.machines._state.encoded_store import EncodedStore
+from pyraft_fast.machines._state.transaction import MachineTransaction
+from pyraft_fast.machines._values.growth import LARGE_BYTES_MIN
+from pyraft_fast.machines._values.rewriting import rewritten, without_dropped
+from pyraft_fast.machines._values.value_type import ValueType
+
+
+def encode_declared(
+    transaction: MachineTransaction, form: ValueType, value: Any, before: Any
+) -> Any:
+    """Encode a value as its type declares it, in the way that the cluster's level requires."""
+    checks_constraints = transaction.is_write  # a read stores nothing
+    if transaction.rules.has_exact_values:
+        return form.keep(value, before, checks_constraints)
+    return form.keep_legacy(value, before, checks_constraints)
+
+
+def encode_for_log(view: EncodedStore, form: ValueType, name: str, value: Any, before: Any) -> Any:
+    """Encode the item `name`, and carry over its unknown fields and unknown enum members."""
+    transaction = view.transaction
+    may_inherit = form.has_records and before is None and name not in view.removed
+    if may_inherit:
+        _save_unknown_fields_of_replaced(view, form, name)
+
+    stored: Any = None
+    if not (form.has_records and transaction.has_unknown):
+        stored = encode_declared(transaction, form, value, before)
+
+    # This is no `else`, because encoding can set `has_unknown`. After
+    # `self.years[2026] = self.orders`, it is the encoding that fetches the orders.
+    if form.has_records and transaction.has_unknown:
+        place = (view.store_name, name)
+        is_new = name in view.removed
+        is_legacy = not transaction.rules.has_exact_values
+        stored = transaction.unknown.keep(place, form, value, before, is_new, is_legacy)
+        stored = _without_dropped(view, form, stored)
+    elif form.has_open_models:
+        # A model that allows extra fields keeps a dropped one without reporting it as unknown.
+        stored = _without_dropped(view, form, stored)
+
+    if type(stored) is bytes and len(stored) >= LARGE_BYTES_MIN:
+        old = view.stored_value(name)
+        if type(old) is bytes and len(old) < len(stored):
+            view.warn_growing(name, value)
+
+    if form.has_fallbacks and before is not None and form.is_misread(before):
+        return _with_unknown_members(form, stored, _without_dropped(view, form, before))
+    return stored
+
+
+def _save_unknown_fields_of_replaced(view: EncodedStore, form: ValueType, name: str) -> None:
+    """Save the unknown fields of an item that the write replaces, and need not have fetched."""
+    transaction = view.transaction
+    if transaction.has_unknown and (view.store_name, name) in transaction.unknown.items:
+        return  # they are saved already
+    stored = view.stored_value(name)
+    if stored is None:
+        return
+
+    notes = transaction.decoder_notes
+    notes.has_unknown = False
+    try:
+        form.fetch(stored, notes)
+    except msgspec.ValidationError:  # an item that cannot be read can still be replaced
+        return
+    if notes.has_unknown or transaction.has_unknown:
+        transaction.track_unknown().fetch((view.store_name, name), form, stored)
+
+
+def _with_unknown_members(form: ValueType, stored: bytes, before: bytes) -> Any:
+    """Put back the enum members of `before` for which the command has only seen a fallback.
+
+    An enum's `_missing_` may decode a newer release's "refunded" as OTHER. Unless the command has
+    changed that field, it must stay "refunded", and not be stored as "other".
+    """
+    stored_if_unchanged = rewritten(form, before)
+    return form.with_misread(stored, before, stored_if_unchanged)
+
+
+def _without_dropped(view: EncodedStore, form: ValueType, stored: bytes) -> bytes:
+    """Delete the fields in the class's `drops`, if all nodes have agreed to that."""
+    return without_dropped(form, stored) if view.may_drop else stored

@@ -1,0 +1,22 @@
+"""The exceptions with which a transaction stops a program's `migrate` method.
+
+The migration in `_versions` catches them. They must get past the program's `except Exception`, so
+they derive from BaseException.
+"""
+
+from __future__ import annotations
+
+
+class TooManyItems(BaseException):
+    """`migrate` scans a table whose changes might not fit into one log entry.
+
+    The migration then refuses the machine's writes, and runs `migrate` again without the limit.
+    """
+
+
+class Misread(BaseException):
+    """`migrate` reads a field that was stored with a type which the new class would misread."""
+
+
+class MetUnknownFields(BaseException):
+    """`migrate` meets unknown fields while their tracking is off, and must run again with it."""

@@ -1,0 +1,12 @@
+from pyraft_fast.machines._state.keys cimport KeyedView
+
+
+cdef class ScannableView(KeyedView):
+    cdef public bint is_iterated
+    cdef public Py_ssize_t resizes
+    cdef bint _has_warned_of_resize
+
+    cdef _find_key_order(self)
+    cpdef count_stored(self)
+    cpdef note_full_scan(self)
+    cpdef bint has_expired(self) except -1

@@ -1,0 +1,29 @@
+cimport cython
+
+from pyraft_fast.machines._state.encoded_store cimport EncodedStore
+from pyraft_fast.machines._state.encoding cimport encode_declared, encode_for_log
+from pyraft_fast.machines._values.purpose cimport Purpose
+from pyraft_fast.machines._values.value_type cimport ValueType
+
+
+cdef class StoreView(EncodedStore):
+    cdef public bint is_simple, is_incomplete
+    cdef public object simple_kind
+    cdef public set retyped
+    cdef public dict misread
+
+    cpdef ValueType codec_of(self, str name)
+    cpdef stored_or_default(self, str name)
+    cpdef fetch(self, str name)
+    cdef _note_use(self, str name)
+    @cython.locals(form=ValueType, notes=Purpose, has_made_up_default=bint)
+    cdef _decode(self, str name, stored)
+    @cython.locals(form=ValueType)
+    cpdef assign(self, str name, value)
+    cpdef remove(self, str name)
+    cpdef check_write(self, str name)
+    @cython.locals(form=ValueType)
+    cpdef list_as_fetched(self, str name)
+    @cython.locals(is_set=bint, form=ValueType)
+    cpdef settle(self)
+    cpdef encode_item(self, ValueType form, str name, value, before=*)

@@ -1,0 +1,171 @@
+"""The state that all steps of building one graph share, and their fallback to pydantic.
+
+A codec depends on more than its annotation. A quoted name is looked up in the module of the class
+around it, for example. `Context` holds such surroundings, and `within` changes them for one
+descent.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+from pyraft_fast.machines._values import hooks, notices, record_classes
+from pyraft_fast.machines._values.codecs import Checked, Codec, RecordCodec
+from pyraft_fast.machines._values.constraints import Check
+from pyraft_fast.machines._values.foreign import Foreign, foreign_or_none
+from pyraft_fast.machines._values.hints import Resolved, Scope, resolve
+from pyraft_fast.machines._values.model_codecs import Model
+from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.rare_codecs import Backlink
+from pyraft_fast.machines._values.tagged import UNION, Tagged, respelled
+from pyraft_fast.machines._values.two_formats import Object, TwoFormats
+
+
+class OpenAnnotation(NamedTuple):
+    """An annotation whose codec is being built, and the links inside it that await that codec."""
+
+    resolved: Resolved
+    links: list[Backlink]
+
+
+class Context(NamedTuple):
+    """The surroundings of the current annotation. Both stacks begin with their outermost entry."""
+
+    place: notices.Place  # names the field or parameter in warnings
+    scope: Scope  # where quoted names are looked up
+    has_checks: bool  # without this, limits and validators are ignored
+    outer_classes: tuple[Any, ...] = ()  # of the records around it
+    annotations: tuple[OpenAnnotation, ...] = ()  # only those inside the nearest record
+    self_type: Any = None  # the annotation of the nearest record, which `Self` stands for
+    is_in_two_formats: bool = False  # inside a container such as `Iterable`
+
+
+class Builder:
+    """The base of `TreeBuilder`. Call `build` with the whole annotation, and then read the results.
+
+    `is_argument` says that it is a parameter's, so that validators run besides the limits.
+    """
+
+    model_codec = Model
+    tagged_codec = Tagged
+
+    def __init__(
+        self, place: notices.Place, scope: Scope, *, has_checks: bool, is_argument: bool
+    ) -> None:
+        self.is_argument = is_argument
+        self.context = Context(place, scope, has_checks)
+        self.record_codecs: dict[tuple[Any, bool], Codec] = {}  # by annotation and `has_checks`
+        self.records_with_self: set[Codec] = set()
+
+        # The results, each of which is true if it holds anywhere in the graph.
+        self.has_limits = False
+        self.has_validators = False
+        self.differs_at_level_8 = False
+
+    def build(self, hint: Any) -> Codec:
+        """Return the codec of an annotation."""
+        raise NotImplementedError
+
+    @contextlib.contextmanager
+    def within(self, **changes: Any) -> Iterator[None]:
+        """Change some fields of the context, until the block ends."""
+        outer = self.context
+        self.context = outer._replace(**changes)
+        try:
+            yield
+        finally:
+            self.context = outer
+
+    def checked(self, codec: Codec, check: Check | None, legacy: Check | None = None) -> Codec:
+        """Wrap a codec in its check, if any. Pass `legacy` if legacy rules need another check."""
+        if check is None or not self.context.has_checks:
+            return codec
+        self.has_limits = True
+        return Checked(codec, check, legacy or check)
+
+    # Falling back to pydantic
+
+    def or_foreign(self, hint: Any, make: Callable[[], Codec]) -> Codec:
+        """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
+        try:
+            codec = make()
+        except TypeError:
+            with contextlib.suppress(TypeError):
+                return Foreign(hint, self.context.place)
+            raise
+
+        # Release 0.6 does not know `Self`, so for a type that contains a record with `Self`, it
+        # took the fallback above. Stored data may therefore have pydantic's format, and we must
+        # read both. Foreign types inside it, and those with two formats, take care of that
+        # themselves.
+        if self.records_with_self and not self.records_with_self.isdisjoint(
+            _outside_pseudo_scalars(codec.bare)
+        ):
+            with contextlib.suppress(TypeError):
+                return self.two_formats(hint, codec, Foreign(hint, self.context.place))
+        return codec
+
+    def or_foreign_on_any_error(self, hint: Any, make: Callable[[], Codec]) -> Codec:
+        """Like `or_foreign`, for a type that release 0.8 left to pydantic as a whole.
+
+        A program that ran on that release must still start, so every kind of refusal falls back.
+        """
+        known = dict(self.record_codecs)
+        try:
+            return make()
+        except (TypeError, NameError, ValueError):
+            self.record_codecs = known  # without those that are half built
+            if (foreign := foreign_or_none(hint, self.context.place)) is None:
+                raise
+            return foreign
+
+    # `_legacy` overrides these methods and the two codec classes, to act like an earlier release.
+
+    def resolve(self, hint: Any) -> Resolved:
+        """The type that an annotation stands for here."""
+        resolved = resolve(hint, self.context.scope)
+        self.differs_at_level_8 |= resolved.was_text or resolved.was_generic_alias
+        return resolved
+
+    def two_formats(self, hint: Any, exact: Codec, json_codec: Foreign | None) -> Codec:
+        """The codec of a type whose data may also have pydantic's format."""
+        self.differs_at_level_8 = True
+        codec_class = Object if hint is object else TwoFormats
+        return codec_class(hint, self.context.place, exact, json_codec)
+
+    def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
+        """The function that makes a record from its fields."""
+        # Release 0.8 runs `__post_init__` on copies of the fields, whereas we run it on the real
+        # ones.
+        self.differs_at_level_8 |= record_classes.has_hook(cls)
+        return hooks.rebuilder(cls)
+
+    def abandon(self, codec: RecordCodec, error: TypeError) -> None:
+        """Keep a codec whose fields could not be built from storing empty records.
+
+        If pydantic takes over this use of the class, later uses still find that codec. It has to
+        stay in the graph, because existing schemas describe it.
+        """
+        codec.unstorable_reason = f"this {codec.cls.__name__} would lose its fields, since {error}"
+
+    def stored_tags(self, names: list[str]) -> list[str]:
+        """The tags of a union's alternatives, given the names that this Python has for them.
+
+        An inner union is called "UnionType" before Python 3.14, and "Union" from then on. All nodes
+        must store the same tag, so we use "Union", unless another alternative has that name.
+        """
+        # Even with the same tags, release 0.8 may choose another alternative for a value.
+        self.differs_at_level_8 = True
+        return names if UNION in names else [*map(respelled, names)]
+
+
+def unchecked(value: Any) -> Any:
+    """The check that accepts every value."""
+    return value
+
+
+def _outside_pseudo_scalars(codec: Codec) -> Iterator[Codec]:
+    """The codecs that one consists of, without pseudo-scalars and their insides."""
+    return codec.walk({inner for inner in codec.walk(set()) if isinstance(inner, PseudoScalar)})

@@ -1,0 +1,205 @@
+"""Chooses the codec for each annotation in a type, and builds those of containers and scalars.
+
+`build` first resolves aliases and quoted names, and notices an alias that contains itself. `_build`
+then decides by the outermost type, such as the `list` in `list[Order]`.
+"""
+
+from __future__ import annotations
+
+import typing
+from collections import Counter, OrderedDict, defaultdict, deque
+from enum import EnumMeta
+from functools import partial
+from typing import Annotated, Any, get_args, get_origin
+
+from pyraft_fast.machines._values import models, validation
+from pyraft_fast.machines._values.building.annotated import build_annotated
+from pyraft_fast.machines._values.building.builder import Builder, OpenAnnotation, unchecked
+from pyraft_fast.machines._values.building.record_types import build_record, build_self
+from pyraft_fast.machines._values.building.unions import build_union
+from pyraft_fast.machines._values.codecs import (
+    Anything,
+    Checked,
+    Choice,
+    Codec,
+    ItemsCodec,
+    MapCodec,
+    Scalar,
+    TupleCodec,
+)
+from pyraft_fast.machines._values.foreign import Foreign, foreign_or_none
+from pyraft_fast.machines._values.hints import UNIONS, Resolved, is_same_type
+from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.rare_codecs import (
+    Backlink,
+    CheckedDeque,
+    Counts,
+    DefaultMap,
+    UntypedSet,
+)
+from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS
+from pyraft_fast.machines._values.tagged import Tagged
+from pyraft_fast.machines._values.two_formats import ITERABLES
+
+
+class TreeBuilder(Builder):
+    """Builds one graph. `_legacy` overrides the public methods, to act like an earlier release."""
+
+    def build(self, hint: Any) -> Codec:
+        """The codec of an annotation."""
+        resolved = self.resolve(hint)
+
+        # An alias that contains itself, as in `Json = int | list["Json"]`, gets a link to its outer
+        # codec, or we would descend forever.
+        #
+        # There is one exception. If a field is declared as `list["Json"]`, the first type to repeat
+        # is that list, as an alternative of the union. A link there would force the union to store
+        # a name with each value, which release 0.8 does not. So an alternative that is written out,
+        # which `resolve` returns unchanged, is built once more. The link then comes one step
+        # further in.
+        may_link = resolved.hint is not hint or not self._is_alternative()
+        if may_link and (link := self.link_to(resolved)):
+            return link
+
+        # Links from further in are collected, and get their target once this codec exists.
+        links: list[Backlink] = []
+        enclosing = (*self.context.annotations, OpenAnnotation(resolved, links))
+        with self.within(scope=resolved.scope, annotations=enclosing):
+            if resolved.was_text:  # release 0.8 accepts any quoted name
+                codec = self.or_foreign_on_any_error(hint, partial(self._build, resolved.hint))
+            else:
+                codec = self._build(resolved.hint)
+
+        for link in links:
+            link.target = codec
+        return codec
+
+    def _is_alternative(self) -> bool:
+        """Whether the next annotation stands directly in a union."""
+        for outer, _ in reversed(self.context.annotations):
+            origin = get_origin(outer.hint)
+            if origin is not Annotated:
+                return origin in UNIONS
+        return False
+
+    def link_to(self, resolved: Resolved) -> Backlink | None:
+        """A link to the same type further out, if there is one."""
+        for distance, (outer, links) in enumerate(reversed(self.context.annotations), 1):
+            if is_same_type(outer, resolved):
+                self.differs_at_level_8 = True
+                link = Backlink(distance)
+                links.append(link)
+                return link
+        return None
+
+    def _build(self, hint: Any) -> Codec:
+        """Choose the codec of a resolved annotation by its outermost type."""
+        origin = get_origin(hint) or hint
+        args = get_args(hint)
+        if origin is Annotated:
+            return build_annotated(self, args[0], metadata=args[1:], limits=args[1:])
+        if origin in UNIONS:
+            return build_union(self, args)
+        if origin is tuple and args and args[-1] is not Ellipsis:
+            return TupleCodec([*map(self.build, args)])
+        if origin is Counter:
+            return Counts(self.build_key(args[0] if args else Any))
+        if origin in COLLECTIONS:
+            return self.collection(COLLECTIONS[origin], self.build(args[0] if args else Any))
+        if origin in MAPPINGS:
+            mapping = DefaultMap if origin is defaultdict else MapCodec
+            key, *items = args or (Any, Any)
+            return mapping(self.build_key(key), *map(self.build, items))
+        if getattr(hint, "_name", "") == "Self" and self.context.self_type is not None:
+            return build_self(self)
+        if models.is_record(origin):
+            return build_record(self, hint, origin)
+        if models.is_custom(origin):
+            return self._pydantic_class(hint, models.standard_type(origin))
+        if hint is Any:
+            return Anything()
+        return self.build_other(hint)
+
+    # Containers
+
+    def collection(self, cls: type, item: Codec) -> Codec:
+        """The codec of a list, a deque, a set, or a tuple of any length."""
+        # Two cases have checks that release 0.8 lacks. A deque's first element must not look like
+        # its stored `maxlen`, and the elements of a set with `Any` must come back hashable.
+        if cls is deque:
+            self.differs_at_level_8 = True
+            return CheckedDeque(item)
+        if cls in (set, frozenset) and Anything in map(type, item.bare.walk(set())):
+            self.differs_at_level_8 = True
+            return UntypedSet(cls, item)
+        return ItemsCodec(cls, item)
+
+    def build_key(self, hint: Any) -> Codec:
+        """Return the codec of a dict's keys.
+
+        A key such as a record is stored as JSON text. So in `str | Point`, we refuse a string that
+        would be mistaken for a point.
+        """
+        codec = self.build(hint)
+        # A tagged key is always a pair, so it cannot be mistaken. Legacy rules have no such check.
+        if not isinstance(codec.bare, Choice) or isinstance(codec.bare, Tagged):
+            return codec
+        self.differs_at_level_8 = True
+        return Checked(codec, _check_mixed_key, unchecked)
+
+    # Scalars, and the types that pydantic stores or has stored
+
+    def build_other(self, hint: Any) -> Codec:
+        """The codec of a scalar, or of a type that release 0.8 took for one."""
+        origin = get_origin(hint) or hint
+        if origin in (*ITERABLES, OrderedDict, object):
+            return self.or_foreign_on_any_error(
+                hint, partial(self._container_in_two_formats, hint, origin)
+            )
+        return self.or_foreign(hint, partial(self._scalar, hint, origin))
+
+    def _scalar(self, hint: Any, origin: Any) -> Codec:
+        """A scalar, or else an enum or a `Literal` whose values msgspec refuses."""
+        try:
+            return Scalar(hint)
+        except TypeError:
+            if origin is not typing.Literal and not isinstance(hint, EnumMeta):
+                raise
+        self.differs_at_level_8 = True
+        return Members(hint, self.context.place)
+
+    def _container_in_two_formats(self, hint: Any, origin: Any) -> Codec:
+        """The codec of an `Iterable`, a `Generator`, an `OrderedDict` or `object`."""
+        args = get_args(hint) or (Any, Any)
+        exact: Codec
+        with self.within(is_in_two_formats=True):
+            if origin is OrderedDict:
+                exact = MapCodec(self.build_key(args[0]), *map(self.build, args[1:]))
+            elif origin is object:
+                exact = Anything()
+            else:
+                exact = ItemsCodec(list, self.build(args[0]))
+        return self.two_formats(hint, exact, foreign_or_none(hint, self.context.place))
+
+    def _pydantic_class(self, hint: Any, standard: Any) -> Codec:
+        """The codec of a class with its own pydantic schema.
+
+        Some only validate a `standard` type, as `EmailStr` does `str`, and are stored as that.
+        """
+        if standard is None:
+            return Foreign(hint, self.context.place)
+        codec = Scalar(standard)
+        codec.is_unknown_to_msgspec = True
+        # Only arguments go through validators, since a validator need not accept its own result.
+        if not (self.is_argument and self.context.has_checks):
+            return codec
+        self.has_validators = True
+        return self.checked(
+            codec, partial(validation.run_validator, models.adapter(hint).validate_python)
+        )
+
+
+def _check_mixed_key(key: Any) -> Any:
+    if isinstance(key, str) and key.startswith(("[", "{")):
+        raise TypeError(f"the key {key!r:.100} would be read as JSON: use only str as keys")
+    return key

@@ -1,0 +1,228 @@
+# cython: wraparound=False
+"""Turns records into their data, and refuses those that would not come back.
+
+An instance of the declared class goes through `write_regular` if it can, or else `_lower_fields`. A
+stand-in goes through `lower_other`. Throughout, `items` are the values of a record's fields in the
+order of their declaration, with UNSET for an absent one.
+
+A pass with `is_legacy` must store and refuse exactly as release 0.6 does, because nodes of that
+release may be in the cluster. So it skips `omit` and `check_extras`.
+
+pydantic keeps a model's extras in the attribute EXTRA, and the names of the fields that were passed
+or assigned in FIELDS_SET.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import UNSET, ValidationError
+
+from pyraft_fast._native._msgpack import Writer
+from pyraft_fast._native._records import values_in_order
+from pyraft_fast.machines._values import models, notices
+from pyraft_fast.machines._values.codecs.base import Codec, prefix_path
+from pyraft_fast.machines._values.codecs.record_layout import RecordLayout, is_required_in
+from pyraft_fast.machines._values.plain import descend
+from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.pydantic_internals import EXTRA, FIELDS_SET
+
+
+class RecordLowering(RecordLayout):
+    """The half of `RecordCodec` that lowers and writes."""
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        # Compiled calls have no recursion limit. `descend` supplies one, so that a value that
+        # contains itself raises an error and does not overflow the stack.
+        if type(value) is not self._class or (purpose.is_shown and self.has_custom_output):
+            return descend(getattr(self, "lower_other"), value, purpose)  # noqa: B009 - it is cpdef
+        if self.is_recursive:
+            return descend(self.lower_fields, value, purpose)
+        return self._lower_fields(value, purpose)
+
+    def lower_fields(self, value: Any, purpose: Purpose) -> Any:
+        """Lower a value of the declared class. Unlike `_lower_fields`, Python can call this."""
+        return self._lower_fields(value, purpose)
+
+    def _lower_fields(self, value: Any, purpose: Purpose) -> Any:
+        data = self.tag.copy()
+        items = self._items_of(value)
+        lacks_field = False  # a field is absent that is required, or has a default
+        if self.may_omit and not purpose.is_legacy:
+            self.omit(value, items, purpose)
+
+        for at, bound in enumerate(self._bound_fields):
+            if items[at] is UNSET:
+                lacks_field = (
+                    lacks_field or bound.field.has_default or is_required_in(bound.field, purpose)
+                )
+                continue
+            # Keys that differ only in a field with `compare=False` are equal, and need equal data.
+            if purpose.is_key and not bound.field.is_compared:
+                continue
+            name = bound.shown_name if purpose.is_shown else bound.stored_name
+            try:
+                data[name] = bound.codec.lower(items[at], purpose)
+            except ValidationError as error:
+                raise prefix_path(error, f".{bound.shown_name}") from None
+
+        if purpose.is_strict or purpose.is_call:
+            self._check_whole(value, purpose)
+        if self.has_more_than_fields or (self._is_model and purpose.is_call):
+            self.lower_extras(value, data, purpose)
+
+        # A stored record must not depend on defaults, which a later release may change. A round
+        # trip fills them in, or raises if a required field is absent.
+        if lacks_field and purpose.is_strict:
+            return Codec.lower_other(self, data, purpose)
+
+        if purpose.unknown_fields is not None:
+            purpose.unknown_fields.lowered(self, value, data)
+        return tuple(data.values()) if self.is_array else data
+
+    def _items_of(self, value: Any) -> list[Any]:
+        """The values of an instance's fields, with UNSET for those that it lacks."""
+        if self._has_fields_in_dict:
+            # This gives None unless the dict has exactly these keys, in this order.
+            items = values_in_order(value.__dict__, self._names)
+            if items is not None:
+                return items
+        if not (self._is_model or self._class is dict):
+            return [getattr(value, bound.name, UNSET) for bound in self._bound_fields]
+        entries = value.__dict__ if self._is_model else value
+        items = values_in_order(entries, self._names)  # quicker than looking them up
+        return [entries.get(name, UNSET) for name in self._names] if items is None else items
+
+    def _check_whole(self, value: Any, purpose: Purpose) -> None:
+        """Refuse a record that would come back changed."""
+        if purpose.is_strict:
+            if self.unstorable_reason is not None:
+                raise ValidationError(self.unstorable_reason)
+            for check in self.checks:
+                check(value)
+        if self._is_model and getattr(value, EXTRA) and not purpose.is_legacy:
+            self.check_extras(getattr(value, EXTRA))
+
+    def check_extras(self, extras: dict[str, Any]) -> None:
+        """Raise TypeError for a model's extra field that would be lost, or overwrite a real one."""
+        for name in extras:
+            if not self.takes_any_field:
+                raise TypeError(f'{self.cls.__name__} needs extra="allow" to keep {name!r}')
+            if name in self._known or name in self._blank:
+                raise TypeError(f"this {self.cls.__name__} has {name!r} twice, once as an extra")
+
+    # Stand-ins
+
+    def lower_other(self, value: Any, purpose: Purpose) -> Any:
+        """Lower a stand-in for the declared class: a dict, a tuple, or another kind of record.
+
+        An instance of a subclass is refused, except in an answer, since it would lose its class.
+        One of the class itself comes here only to be shown with `has_custom_output`. We pass it on
+        unchanged, for the encoder to write, unless `PydanticCodec` has asked pydantic instead.
+        """
+        if not purpose.is_answer and self.cls in type(value).__mro__:
+            name, base = type(value).__name__, self.cls.__name__
+            raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
+
+        given = type(value)
+        is_record = not isinstance(value, dict) and models.is_record(given)
+        is_named = is_record or isinstance(value, dict)
+        # The base class knows nothing of fields, so we lower those first where it matters: for a
+        # dict or record that is being stored, for a tuple whose positions must match ours, and for
+        # a value that is sent to a process that expects the stored names.
+        if purpose.is_strict and is_named and not (self.is_array or isinstance(value, tuple)):
+            value = self._stand_ins.lower_by_name(value, purpose)
+        elif self.is_array and isinstance(value, tuple) and type(value) is not self.cls:
+            value = self._stand_ins.lower_by_position(value, purpose)
+        elif is_named and self.takes_stored_names(purpose):
+            value = self._stand_ins.lower_to_stored_names(value, purpose)
+
+        data = Codec.lower_other(self, value, purpose)
+        if is_record and purpose.warns and self._class is not dict:
+            notices.warn_other_class(given, self.cls)
+        return data
+
+    def takes_stored_names(self, purpose: Purpose) -> bool:
+        """Whether the data pass between Python processes, and have a renamed field at any depth."""
+        # An array has no names, and Redis clients get the own names.
+        if self.is_array or purpose.is_shown or not (purpose.is_call or purpose.is_answer):
+            return False
+        return any(getattr(codec, "stored_names", None) for codec in self.walk(set()))
+
+    # The fast path
+
+    def fits(self, value: Any) -> bool:
+        # With `has_more_than_fields`, the fields are not the whole value. A recursive value may
+        # contain itself, and this check would then never end.
+        if type(value) is not self._class or self.has_more_than_fields or self.is_recursive:
+            return False
+
+        # A decoded model has all its fields set, so one with unset fields would not come back as it
+        # is.
+        if self._is_model and len(getattr(value, FIELDS_SET)) != len(self._bound_fields):
+            return False
+        if self._class is dict and len(value) != len(self._bound_fields):
+            return False
+        items = self._items_of(value)
+        for at, bound in enumerate(self._bound_fields):  # noqa: SIM110
+            if not bound.codec.fits(items[at]):
+                return False
+        return True
+
+    def write(self, value: Any, out: Writer, purpose: Purpose) -> None:
+        if not self.write_regular(self._head, value, out, purpose):
+            Codec.write(self, value, out, purpose)
+
+    def write_regular(self, head: bytes, value: Any, out: Writer, purpose: Purpose) -> bool:
+        """Write an instance that has just the declared fields. Returns False for other values."""
+        items = self._regular_items(value, purpose)
+        if items is None:
+            return False
+
+        at = 0
+        out.put_encoded(head)
+        try:
+            for at, bound in enumerate(self._bound_fields):
+                out.put_encoded(bound.encoded_name)
+                bound.codec.write(items[at], out, purpose)
+        except ValidationError as error:
+            raise prefix_path(error, f".{self._bound_fields[at].shown_name}") from None
+
+        if purpose.is_strict or purpose.is_call:
+            self._check_whole(value, purpose)
+        return True
+
+    def _regular_items(self, value: Any, purpose: Purpose) -> list[Any] | None:
+        """Return the values of the fields, or None if this value or purpose needs `lower`."""
+        # Only `lower` limits the depth of recursion, and reports a record to `unknown_fields`.
+        if (
+            type(value) is not self._class
+            or self.is_recursive
+            or purpose.unknown_fields is not None
+        ):
+            return None
+        # These need other entries than the prepared ones: shown data have the own names, a key
+        # omits fields with `compare=False`, and a model in a call may add GIVEN.
+        if purpose.is_shown or purpose.is_key or (purpose.is_call and self._is_model):
+            return None
+        if self.has_more_than_fields and getattr(value, EXTRA):
+            return None
+
+        items = self._items_of(value)
+        if self.may_omit and not purpose.is_legacy:
+            self.omit(value, items, purpose)
+        for item in items:
+            if item is UNSET:
+                return None
+        return items
+
+    # For the codec of models to override
+
+    def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
+        """Let a subclass leave fields out of the data, by setting them to UNSET in `items`.
+
+        A model does so for a default that only means "not given", such as pydantic's MISSING.
+        """
+
+    def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
+        """Let a model's codec add to `data`: extra fields, and the list of those that are set."""

@@ -1,0 +1,84 @@
+"""The attributes and steps that all conversions of a type share."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._native._msgpack import new_reader, new_writer
+from pyraft_fast.machines._values import notices
+from pyraft_fast.machines._values.codecs.base import Codec
+from pyraft_fast.machines._values.plain import decode, encode
+from pyraft_fast.machines._values.purpose import Purpose
+from pyraft_fast.machines._values.readback import Destination, ReadBack
+from pyraft_fast.machines._values.traits import Traits
+
+# The method with which a subclass decodes a value at each destination. These are names, because
+# compiled code cannot pass a C method as a value.
+DECODING_METHODS: Final = {
+    Destination.STATE: "fetch",
+    Destination.ARGUMENT: "_arrived",
+    Destination.ANSWER: "take",
+}
+
+
+class BaseConversions:
+    """Holds the codec of the annotation `kind`. `place` names that annotation in warnings."""
+
+    def __init__(
+        self, kind: Any, root: Codec, traits: Traits, place: notices.Place, is_simple: bool
+    ) -> None:
+        self.kind = kind
+        self.root = root
+        self.codec = root.bare
+        self.traits = traits
+        self.is_simple = is_simple
+
+        # Every call needs these traits, and compiled attributes are faster to read.
+        self.classes = traits.classes
+        self.has_records = traits.has_records
+        self.has_open_models = traits.has_open_models
+        self.has_limits = traits.has_limits
+        self.has_generated = traits.has_generated
+        self.has_enums = bool(traits.enums)
+        self.has_fallbacks = traits.has_fallbacks
+        self.has_iterables = traits.has_iterables
+        self.escapes_null = traits.escapes_null
+        self._has_zones = traits.has_zones
+        self._has_two_formats = traits.has_two_formats
+
+        self.readback = ReadBack(place, traits.has_iterables)
+        self.unchecked = 0  # values that may still pass before the next one is read back
+
+    def _is_sampled(self) -> bool:
+        """Whether to read the next value back."""
+        if self.unchecked > 0:
+            self.unchecked -= 1
+            return False
+        self.unchecked = self.readback.next_gap()
+        return True
+
+    def _read_back(
+        self, destination: Destination, value: Any, encoded: Any, before: Any = None
+    ) -> None:
+        """Decode a value as its receiver will, and warn if it has changed."""
+        read = getattr(self, DECODING_METHODS[destination])
+        self.readback.check(destination, value, read, encoded, before)
+
+    def _to_bytes(self, value: Any, purpose: Purpose) -> bytes:
+        out = new_writer(encode, False)
+        self.root.write(value, out, purpose)
+        return out.finish()
+
+    def _from_bytes(self, encoded: bytes, purpose: Purpose) -> Any:
+        source = new_reader(encoded, decode)
+        value = self.root.read(source, purpose)
+        source.finish()
+        return value
+
+
+def may_name_zone(encoded: bytes) -> bool:
+    """Whether msgpack may hold a time in a named zone, which ends like "[Europe/Paris 0]".
+
+    The search for a single byte is much quicker than the others, and rules out most data.
+    """
+    return encoded.find(b"]") >= 0 and (encoded.find(b" 0]") >= 0 or encoded.find(b" 1]") >= 0)

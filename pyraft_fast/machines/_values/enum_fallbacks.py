@@ -1,0 +1,33 @@
+"""Keeps a write from overwriting an enum member that only another release knows.
+
+Suppose a newer release has stored the `state` "returned". Our enum lacks that member, and its
+`_missing_` supplies a *fallback*, UNKNOWN. A write that changes only `count` must not store that
+fallback. So we merge three versions of the data:
+
+    old      {"state": "returned", "count": 1}    in the store
+    read     {"state": "unknown",  "count": 1}    as we would store it without a change
+    new      {"state": "unknown",  "count": 2}    after the write
+    result   {"state": "returned", "count": 2}
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+
+def merge_changes(old: Any, read: Any, new: Any) -> Any:
+    """Apply the differences between `read` and `new` to `old`. A list counts as a whole.
+
+    Raises TypeError if a changed dict has lost a key when it was read.
+    """
+    if new == read:
+        return old
+    if {type(old), type(read), type(new)} != {dict}:
+        return new
+
+    if unread := old.keys() - read.keys():  # several such keys may have become one fallback
+        key = min(unread, key=str)
+        raise TypeError(f"it would lose the key {key!r:.100}, which only another release knows")
+
+    both = old.keys() & read.keys() & new.keys()
+    return new | {key: merge_changes(old[key], read[key], new[key]) for key in both}

@@ -1,0 +1,37 @@
+"""The base of the codecs that count as scalars, although msgspec does not know their types.
+
+Unions, keys and indexes do not look inside such a value. There are three subclasses: `Foreign` for
+the types that only pydantic knows, `Members` for enums with unusual values, and `TwoFormats` for
+types such as `Iterable`. They inherit from the codec of `str`, and override its `lower` and `lift`.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import inspect as msgspec_types
+
+from pyraft_fast.machines._values import models, notices
+from pyraft_fast.machines._values.codecs import Scalar
+
+
+class PseudoScalar(Scalar):
+    """The codec of `cls`, or with `is_optional` of `cls | None`. `place` names it in warnings."""
+
+    def __init__(self, cls: Any, place: notices.Place, is_optional: bool) -> None:
+        super().__init__(str | None if is_optional else str)
+        self.cls = cls
+        self.place = place
+        self.is_optional = is_optional
+        self.is_unknown_to_msgspec = True
+
+        # Most classes with their own pydantic schema, like `HttpUrl`, are written as strings, and
+        # the catalog records them as `str`. pydantic's `Json` may hold any data. For it and all
+        # other types, we replace the `str` in `infos`, which describes the type for the catalog.
+        self.is_string = models.is_custom(cls) and cls.__name__ != "Json"
+        if not self.is_string:
+            self.infos[0] = msgspec_types.CustomType(cls)
+
+    def or_none(self) -> PseudoScalar:
+        """The codec for this type or None."""
+        raise NotImplementedError

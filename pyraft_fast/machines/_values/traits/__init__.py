@@ -1,0 +1,60 @@
+"""Facts about a type as a whole, which its users need before they see any value.
+
+Much work is needed only for some types. If no datetime occurs anywhere in `list[Order]`, no call
+has to look for time zones. So we inspect a type once, and each such question then costs a look at a
+flag. A flag is usually true if it holds anywhere inside the type. Each module adds the flags for
+one topic.
+
+We inspect a type through its *codecs*, which convert values to plain data and back. There is one
+for each type in the annotation, and `walk` yields them all:
+
+    Scalar        a number, string, enum or the like, or a union of these. `infos` has msgspec's
+                  description of each alternative, and `allows` searches those
+    ItemsCodec    a list, a set or the like
+    RecordCodec   a *record*: a class with `fields`, such as a dataclass or a pydantic *model*
+    Choice        any other union, whose alternatives are its `members`
+    PseudoScalar  a type that msgspec does not know, and that counts as a `Scalar`. There are three:
+      Foreign     a *foreign* type such as `Path`, which pydantic writes as JSON data
+      TwoFormats  a type such as `Iterable`, whose data may be ours, or pydantic's if they are old
+      Members     an enum with unusual values, whose data are in `values`
+
+A *table* is a dict of a machine, whose items are stored one by one.
+"""
+
+from __future__ import annotations
+
+from pyraft_fast.machines._values.codecs import Codec
+from pyraft_fast.machines._values.model_codecs import PydanticCodec
+from pyraft_fast.machines._values.tagged import Tagged
+from pyraft_fast.machines._values.traits.answers import AnswerTraits
+from pyraft_fast.machines._values.traits.keys import KeyTraits
+from pyraft_fast.machines._values.traits.mutability import MutabilityTraits
+from pyraft_fast.machines._values.traits.storage import StorageTraits
+from pyraft_fast.machines._values.traits.words import WordTraits
+
+
+class Traits(MutabilityTraits, KeyTraits, StorageTraits, WordTraits, AnswerTraits):
+    """All facts about one type.
+
+    `walk` does not see the metadata of `Annotated`, so the caller says whether those have limits
+    such as `Gt(0)`, or validators of pydantic's.
+    """
+
+    def __init__(self, root: Codec, has_limits: bool, has_validators: bool) -> None:
+        super().__init__(root)
+        self.has_limits = has_limits
+        has_pydantic_records = any(isinstance(record, PydanticCodec) for record in self.records)
+        self.has_validators = has_validators or has_pydantic_records
+
+        # The paths of removed fields whose data are to be deleted, such as ".lines[].note". The
+        # machine that declares this type adds them from its `drops`.
+        self.dropped: set[str] = set()
+
+        # pyraft-fast 0.9 makes mistakes with these types. Until all nodes are upgraded, we must
+        # repeat them, with the codecs in `_legacy.machines.level9_codecs`.
+        self.differs_at_level_9 = (
+            self.has_changing_hashables
+            or self.has_unsortable_sets
+            or any(record.unstorable_reason for record in self.records)
+            or any(isinstance(codec, Tagged) and codec.confusable_classes for codec in self.codecs)
+        )

@@ -1,0 +1,38 @@
+"""Tells which extra work a type's values need in a machine's state."""
+
+from __future__ import annotations
+
+from msgspec import inspect as msgspec_types
+
+from pyraft_fast.machines._values.codecs import Codec
+from pyraft_fast.machines._values.rare_codecs import Backlink
+from pyraft_fast.machines._values.traits.contents import TypeContents, has_own_tags
+from pyraft_fast.machines._values.two_formats import TwoFormats
+
+
+class StorageTraits(TypeContents):
+    """The facts that matter when values are stored, loaded or rewritten."""
+
+    def __init__(self, root: Codec) -> None:
+        super().__init__(root)
+        in_two_formats = [codec for codec in self.codecs if isinstance(codec, TwoFormats)]
+        self.has_two_formats = bool(in_two_formats)
+        self.has_iterables = any(codec.is_iterable for codec in in_two_formats)
+        self.is_unknown_to_msgspec = any(
+            codec.is_unknown_to_msgspec or has_own_tags(codec) for codec in self.codecs
+        )
+
+        # With `has_defaults`, the leader rewrites older values in the background, so that they hold
+        # all their fields, and a later change of a default cannot change them. That also moves
+        # records from pydantic's format to ours, so those count even without defaults.
+        may_have_json_records = any(codec.records for codec in in_two_formats)
+        self.has_defaults = may_have_json_records or any(field.has_default for field in self.fields)
+        # A generated default comes from a factory such as `uuid4`, and may differ each time.
+        self.has_generated = any(field.is_generated for field in self.fields)
+
+        # Such values may be nested too deeply to be loaded, so storing checks their depth.
+        self.is_recursive = (
+            msgspec_types.AnyType in self.scalar_types
+            or any(record.is_recursive for record in self.records)
+            or any(isinstance(codec, Backlink) for codec in self.codecs)  # an alias inside itself
+        )

@@ -1,0 +1,53 @@
+"""Tells how to read an argument that arrives as a string or as bytes.
+
+A Redis client sends only text. Its `[1,2]` is JSON if the parameter is a `list[int]`, and a plain
+string if it is a `str`. So these flags concern only the outermost type.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import inspect as msgspec_types
+
+from pyraft_fast.machines._values.codecs import Choice, Codec, Scalar
+from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
+from pyraft_fast.machines._values.traits.contents import TypeContents
+
+BYTES: Final = (
+    msgspec_types.BytesType,
+    msgspec_types.ByteArrayType,
+    msgspec_types.MemoryViewType,
+    msgspec_types.AnyType,
+)
+
+
+class WordTraits(TypeContents):
+    """The facts that matter if a type is that of a parameter."""
+
+    def __init__(self, root: Codec) -> None:
+        super().__init__(root)
+        # A text that begins with "[" or "{" is taken for JSON.
+        self.takes_json = not isinstance(root, Scalar)
+        self.takes_text = _takes_text(root)
+        self.takes_bytes = _takes_bytes(root)
+
+
+def _takes_text(codec: Codec) -> bool:
+    """Whether a string may be a value of this type, and not just the JSON for one."""
+    if isinstance(codec, PseudoScalar):
+        return True
+    if isinstance(codec, Scalar):
+        return codec.allows(
+            msgspec_types.StrType,
+            msgspec_types.LiteralType,
+            msgspec_types.EnumType,
+            msgspec_types.AnyType,
+        )
+    return isinstance(codec, Choice) and any(_takes_text(member.bare) for member in codec.members)
+
+
+def _takes_bytes(codec: Codec) -> bool:
+    """Whether bytes may be a value of this type."""
+    members = codec.members if isinstance(codec, Choice) else [codec]
+    return any(isinstance(member, Scalar) and member.allows(*BYTES) for member in members)

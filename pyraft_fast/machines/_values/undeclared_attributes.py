@@ -1,0 +1,61 @@
+"""Finds the attributes of an instance that are not stored, because they are no fields.
+
+After `order.note = "urgent"`, the note is lost if `Order` does not declare it. `differences`
+compares these attributes before and after a round trip, so that we can warn. We leave out those
+whose loss is harmless, such as the result of a `cached_property`.
+"""
+
+from __future__ import annotations
+
+import inspect
+from functools import lru_cache
+from typing import Any, Final
+
+from pyraft_fast.machines._values import models, pydantic_internals, records
+
+NOT_IN_CLASS: Final = object()
+# Python's and pydantic's attribute_names attributes of an instance.
+BOOKKEEPING: Final = (
+    "__dict__",
+    "__weakref__",
+    "__orig_class__",
+    pydantic_internals.PREFIX,
+    "_attrs_",
+)
+
+
+def undeclared_attributes(value: Any) -> dict[str, Any]:
+    """An instance's attributes besides its fields, its caches and the constants of its class."""
+    cls: Any = type(value)
+    fields = records.attribute_fields(cls) or ()
+    found = {name: getattr(value, name) for name in _other_slots(cls) if hasattr(value, name)}
+
+    for name, item in getattr(value, "__dict__", {}).items():
+        if name in fields or name.startswith(BOOKKEEPING):
+            continue
+        shared = inspect.getattr_static(cls, name, NOT_IN_CLASS)
+        # A descriptor such as `cached_property` can compute the value again. A method has `__get__`
+        # too, but an attribute that hides one is no cache.
+        is_cached = hasattr(shared, "__get__") and not inspect.isfunction(shared)
+        if not is_cached and shared is not item:
+            found[name] = item
+
+    if models.is_model(cls):
+        found.update(models.private_of(value))
+    return found
+
+
+@lru_cache(maxsize=4096)
+def _other_slots(cls: Any) -> list[str]:
+    """Return the names in a class's `__slots__` that are not fields."""
+    if hasattr(cls, "__attrs_attrs__"):  # attrs uses such slots for cached properties
+        return []
+    fields = records.attribute_fields(cls) or ()
+    return [
+        name
+        for base in cls.__mro__
+        for name, member in vars(base).items()
+        if inspect.ismemberdescriptor(member)
+        and name not in fields
+        and not name.startswith(BOOKKEEPING)
+    ]

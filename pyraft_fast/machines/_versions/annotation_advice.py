@@ -1,0 +1,119 @@
+"""Words the losses that a `Stored` annotation would resolve, and quotes that annotation.
+
+`evolution` refuses a class that replaces `title` by `subject`, since only its author knows whether
+that is a rename. The author should be able to paste the answer from the message:
+
+    subject: Annotated[str, Stored(name="title")]      it is the same field
+    subject: Annotated[str, Stored(name="subject")]    it is a new one
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import count
+from typing import Final
+
+from pyraft_fast.machines._versions.schema import Type
+
+# Our suggested annotations come from the schema, which knows no limits or validators.
+KEEP_LIMITS: Final = " (keep any limits and validators in that annotation)"
+RENAMED: Final = "If it was renamed"
+# The alternatives whose names are valid annotations, so that advice can quote them.
+PYTHON_NAMES: Final = {
+    "str", "int", "float", "bool", "bytes", "None", "Any", "Decimal", "UUID", "datetime", "date",
+}  # fmt: skip
+
+
+class AnnotationAdvice:
+    """Suggests annotations that do not collide with the data of removed fields.
+
+    `left_behind` has the types of those fields, by path. `stated` maps each name in a
+    `Stored(name=...)` to the attribute that has this annotation. Paths end with stored names.
+    """
+
+    def __init__(self, left_behind: Mapping[str, Type], stated: Mapping[str, str]) -> None:
+        self._left_behind = left_behind
+        self._stated = stated
+
+    def possible_rename(
+        self, old_path: str, new_path: str, new: Type, *, could_hold: bool, is_ambiguous: bool
+    ) -> str:
+        """Return the loss for a removed field that may live on as the new one.
+
+        `could_hold` says that the type `new` fits the old data, and `is_ambiguous` that other pairs
+        of fields are possible too.
+        """
+        attribute_path = self._with_attribute(new_path)
+        attribute = last_name(attribute_path)
+        old_name = f'name="{last_name(old_path)}"'
+        if not could_hold:
+            advice = f"its new type takes a migration; if {attribute} is a new field"
+        elif is_ambiguous:  # a line for the wrong field would swap their data
+            advice = f"give its new name `Stored({old_name})`; if {attribute} is a new field"
+        else:
+            advice = f"declare `{_declaration(attribute, new, old_name)}`; if that is another field"
+
+        # If `subject` is stored under another name now, and a removed field has left data under
+        # "subject", we suggest "subject2".
+        is_taken = attribute_path != new_path and attribute_path in self._left_behind
+        new_name = self._unused_name(attribute_path) if is_taken else attribute
+        as_new = _declaration(attribute, new, f'name="{new_name}"')
+        loss = f"{old_path} is stored, but no longer declared"
+        return f"{loss}. {RENAMED}, {advice}, `{as_new}`{KEEP_LIMITS}"
+
+    def name_is_taken(self, path: str, new: Type) -> str:
+        """Return the loss for a new field under whose name lie data of another type."""
+        attribute_path = self._with_attribute(path)
+        line = _declaration(attribute_path, new, f'name="{self._unused_name(attribute_path)}"')
+        return (
+            f"{path} still holds the {' | '.join(self._left_behind[path])} of a removed field; "
+            f"store the new one apart, with `{line}`{KEEP_LIMITS}"
+        )
+
+    def _with_attribute(self, path: str) -> str:
+        """Replace the stored name at the end of a path by the field's name in the program."""
+        stored_name = last_name(path)
+        return path.removesuffix(stored_name) + self._stated.get(stored_name, stored_name)
+
+    def _unused_name(self, path: str) -> str:
+        """The field's name with a number, under which no removed field has left data."""
+        numbered = (f"{path}{number}" for number in count(2))
+        return last_name(next(other for other in numbered if other not in self._left_behind))
+
+
+def lacks_default(path: str, new: Type) -> str:
+    """Return the loss for a record's new field that has no value for the stored records."""
+    return (
+        f"{path} is declared, but not stored; say what the stored values get, "
+        f"as in `{_declaration(path, new, 'missing=...')}`{KEEP_LIMITS}"
+    )
+
+
+def declaration_apart(path: str, described: Type) -> str:
+    """Return the annotation by which a program says that a field is new, and not renamed."""
+    return _declaration(path, described, f'name="{last_name(path)}"')
+
+
+def renamed_class_advice(old: str, new: str, is_only: bool) -> str:
+    """Return advice for a class in a union that seems renamed, or "" for any new_kind change.
+
+    The alternatives are like "record Hound" and "record Dog". `is_only` says that no others
+    changed.
+    """
+    (kind, _, old_tag) = old.partition(" ")
+    (new_kind, _, name) = new.partition(" ")
+    if not (old_tag and name and kind == new_kind and kind in ("record", "tuple")):
+        return ""
+    name = name if is_only else "ItsNewName"
+    return f'; if {old_tag} was renamed, declare `Annotated[{name}, Stored(name="{old_tag}")]`'
+
+
+def _declaration(path: str, described: Type, argument: str) -> str:
+    """The declaration of a field with a `Stored`. Dots stand for a type outside PYTHON_NAMES."""
+    title = " | ".join(described) if described.keys() <= PYTHON_NAMES else "..."
+    return f"{last_name(path)}: Annotated[{title}, Stored({argument})]"
+
+
+def last_name(path: str) -> str:
+    """The field at the end of a path: "phone" for "users[].phone"."""
+    return path.rpartition(".")[2]

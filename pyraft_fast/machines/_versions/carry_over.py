@@ -1,0 +1,81 @@
+"""Tells which facts in a catalog entry still hold for another class than the recorded one.
+
+Suppose the entry says that all `orders` have their defaults stored. That remains true for a class
+which only adds a dict, but not for one which adds a field to `Order`, or converts `orders`. A node
+needs such answers to read the data with its own class, and the leader to record that class.
+"""
+
+from __future__ import annotations
+
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.compatibility import field_losses, rewritten_strings
+from pyraft_fast.machines._versions.description import Description
+from pyraft_fast.machines._versions.release import Release
+
+
+def kept_fields(release: Release, entry: CatalogEntry) -> set[str]:
+    """The recorded fields that a class can read as they are, and neither converts nor drops."""
+    names = entry.schema.keys() - replaced_fields(release, entry)
+    return {
+        name for name in names & release.schema.keys() if not field_losses(release, name, entry)
+    }
+
+
+def replaced_fields(release: Release, entry: CatalogEntry) -> list[str]:
+    """The fields that the migration to a class converts or drops."""
+    shape = release.shape
+    return [*shape.converters, *shape.drops] if release.version != entry.version else []
+
+
+def complete_fields(release: Release, entry: CatalogEntry) -> set[str]:
+    """The fields whose values are known to lack none of the defaults of a class.
+
+    `entry.complete` holds only for the recorded types. A class with another type for a field
+    may have added defaults to it.
+    """
+    names = kept_fields(release, entry).intersection(entry.complete) if entry.complete else set()
+    # A timer stores a command's arguments. If the commands have changed, the records among
+    # those arguments may lack new fields, although the schema of the timers' table is the same.
+    if not has_recorded_calls(release, entry):
+        names -= release.shape.timers.keys()
+    return {name for name in names if entry.schema[name] == release.schema[name]}
+
+
+def has_recorded_calls(release: Release, entry: CatalogEntry) -> bool:
+    """Whether the catalog has the labels of all of a class's commands.
+
+    It may have more, since timers that other releases have set may still be waiting.
+    """
+    return release.description.calls.items() <= entry.calls.items()
+
+
+def first_defaults_of(
+    release: Release, entry: CatalogEntry, field: str, description: Description
+) -> dict[str, bytes]:
+    """Return the defaults for a field's records by path: the recorded ones, or else our own."""
+    first = entry.first_defaults.get(field, {})
+    if first and field not in kept_fields(release, entry):
+        first = {}
+    return {path: first.get(path, own) for path, own in description.defaults[field].items()}
+
+
+def retyped_fields(release: Release, entry: CatalogEntry) -> set[str]:
+    """The fields to which a class gives a type that does not include their old one.
+
+    We do not check that they are empty. If one has data, `conflicts` refuses the class.
+    """
+    if entry.version != release.version or is_rollback(release, entry):
+        return set()
+    names = entry.schema.keys() & release.schema.keys()
+    return {name for name in names if field_losses(release, name, entry)}
+
+
+def is_rollback(release: Release, entry: CatalogEntry) -> bool:
+    """Whether a class has been in charge before, so that deploying it is a rollback."""
+    if not entry.former:
+        return False
+    # A class that turns `str` into `HttpUrl` has the same checksum, but would rewrite stored
+    # strings. It must not pass for a rollback, because a rollback skips the checks of types.
+    if any(rewritten_strings(release, name, entry) for name in release.description.texts):
+        return False
+    return release.description.checksum in entry.former or release.legacy_checksum in entry.former

@@ -1,0 +1,131 @@
+"""Finds the ways in which a class would lose or misread what an earlier one has left behind.
+
+That is more than the values of fields. Waiting timers hold the arguments of old calls, and during a
+rollout, old callers still send some. The earlier class may be gone, so we compare with its catalog
+`entry`. No function here looks at the data: a caller ignores the losses of an empty field.
+"""
+
+from __future__ import annotations
+
+from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.evolution import Evolution
+from pyraft_fast.machines._versions.labels import relabelings, replacements, reuses
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.schema import Type, record_fields
+from pyraft_fast.machines._versions.strict_comparison import differences, strict_losses
+
+
+def field_losses(
+    release: Release, field: str, entry: CatalogEntry, may_grow: bool = True
+) -> list[str]:
+    """Return why a class cannot use a stored field; empty if it can.
+
+    We report the first of these that applies: the type does not fit, an enum member has another
+    value, a string would be rewritten, or the number of a rolled-back member is used again.
+
+    Only old logs turn `may_grow` off, which makes even a wider type a loss.
+    """
+    declared = release.labels.get(field, {})
+    return (
+        _type_losses(release, field, entry, may_grow)
+        or relabelings(field, entry.labels.get(field, {}), declared)
+        or rewritten_strings(release, field, entry)
+        or reuses(field, entry.withdrawn_from(field), declared)
+    )
+
+
+def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bool) -> list[str]:
+    is_old_log = not (may_grow and release.rules.computes_writes)
+    if is_old_log and field in entry.schema:
+        return strict_losses(field, entry.schema[field], release.schema.get(field), may_grow)
+
+    evolution = evolution_of(release, field, entry)
+    if evolution.losses or release.rules.keeps_removed_fields:
+        return evolution.losses
+    # Below level 6, the catalog cannot record removed fields.
+    return [
+        f"{path} is stored, but no longer declared, which needs RAFT.UPGRADE first"
+        for path in evolution.removed
+    ]
+
+
+def evolution_of(release: Release, field: str, entry: CatalogEntry) -> Evolution:
+    """How a class has changed a field that an entry describes, or has removed."""
+    form = release.shape.value_forms.get(field)
+    old = entry.schema.get(field)
+    new = release.schema
+    # A removed field may have been renamed to another field of the machine. For a field that
+    # remains, the `Stored(name=...)` annotations that matter are those inside its records.
+    stated = release.shape.stated if form is None else form.traits.stated
+    evolution = Evolution(entry.removed, stated, release.dropped)
+
+    if old is None:  # the field is new, or returns after a removal
+        evolution.bring_back(field, new[field])
+    elif field in new:
+        evolution.compare_field(field, old, new[field])
+    elif release.version != entry.version:  # a migration must convert or drop it
+        evolution.losses += differences(field, old, None)
+    else:
+        # The field is removed within a version, or renamed. Only timers can take over from timers.
+        candidates = release.shape.timers if is_timers(old) else new
+        added = {name: new[name] for name in candidates if name not in entry.schema}
+        evolution.remove(
+            where="", part=field, old=old, added=added, removed_count=len(entry.schema.keys() - new)
+        )
+        # Timers in a removed field would never fire, so that is a loss too.
+        if is_timers(old) and not evolution.losses:
+            evolution.losses += differences(field, old, None)
+    return evolution
+
+
+def rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> list[str]:
+    """Return a loss for each stored `str` that a class would rewrite.
+
+    `HttpUrl`, for example, adds a "/" to a bare host, although its stored type is "str" too.
+    """
+    start = field + "[]" * (field in release.tables)
+    before = entry.texts.get(field, {})
+    return [
+        f"{start}{path} is stored as str, but declared as a type that may change its text"
+        for path, is_plain in release.description.texts.get(field, {}).items()
+        if before.get(path) and not is_plain
+    ]
+
+
+def call_losses(release: Release, entry: CatalogEntry) -> list[str]:
+    """The enum members that callers of the stored class send by another number."""
+    problems = []
+    for name in sorted(entry.calls.keys() & release.description.calls.keys()):
+        # Keep the labels that are integers, like PAID's "2". This leaves out others, such as
+        # the positions of parameters, which `timer_losses` checks.
+        old = {
+            path: {member: value for member, value in names.items() if value.lstrip("-").isdigit()}
+            for path, names in entry.calls[name].items()
+        }
+        # If the command does not serve the stored version, its old callers are refused, and
+        # cannot be misread. One example for each command is enough.
+        if release.shape.methods[name].serves(entry.version):
+            problems += relabelings(name, old, release.description.calls[name], "sent")[:1]
+    return problems
+
+
+def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[str]:
+    """Why a class would misread the arguments of the timers that wait for a write."""
+    old = entry.calls.get(command, {})
+    new = release.description.calls.get(command, {})
+    where = f"a timer for {command}"
+    problems = relabelings(where, old, new)
+    # The catalog files the withdrawn members of a write's arguments under a key like "ship()".
+    problems += reuses(where, entry.withdrawn.get(f"{command}()", {}), new)
+    if release.version != entry.version:
+        # A record that has lost one field and gained another may have gone from euros to cents.
+        # Within a version, the timers' table checks for such a rename when it reads the
+        # arguments.
+        problems += replacements(where, old, new)
+    return problems
+
+
+def is_timers(described: Type) -> bool:
+    """Whether a stored field holds timers, judged by the fields of its records."""
+    return {*TIMER_FIELDS} <= {path.rpartition(".")[2] for path in record_fields("", described)}

@@ -1,0 +1,215 @@
+"""Records what the names in a program stand for in the stored data, and notices when that changes.
+
+If PAID = 1 and HELD = 2 swap their numbers, a field's type stays the same, but all paid orders seem
+to be held. So beside the types, the catalog has *labels*, by path and name:
+
+    {"[].state": {"PAID": "1", "HELD": "2"}}    the members of an enum
+    {"[]": {"subject": "title"}}                an attribute that is stored under another name
+
+Within a union, such a path also names the alternative, as in ".pet(Dog).name". The texts of labels
+are both stored and shown in messages, so they must not be reworded.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from enum import Enum
+from typing import Final
+
+from msgspec import ValidationError
+from msgspec import inspect as kinds
+
+from pyraft_fast.machines._classes.shape import Shape
+from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
+from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.places import places_in
+from pyraft_fast.machines._values.plain import plain, to_json
+from pyraft_fast.machines._values.purpose import ENCODE
+from pyraft_fast.machines._values.tagged import Tagged
+from pyraft_fast.machines._values.value_type import ValueType
+
+# The stored data for each name in a program, by path and name: {"[].state": {"PAID": "2"}}.
+Labels = dict[str, dict[str, str]]
+# The label that lists the fields of a record which is used as a key, in their order.
+KEY_FIELDS: Final = "the list of fields"
+FIELD: Final = "the field "  # starts the label of a field in an argument
+REDECLARE: Final = "declare that member again, and put the new ones after it"
+
+
+# Collecting labels
+
+
+def labels_of(shape: Shape, is_legacy: bool = False) -> dict[str, Labels]:
+    """The labels of each field of a class that has any."""
+    found = {name: labels(form.codec, "", is_legacy) for name, form in shape.fields.items()}
+    for name, (keys, values) in shape.tables.items():
+        key_labels = labels(keys.codec, ".keys()", is_legacy)
+        found[name] = key_labels | labels(values.codec, "[]", is_legacy)
+    return {name: names for name, names in found.items() if names}
+
+
+def labels(
+    root: Codec, start: str = "", is_legacy: bool = False, is_argument: bool = False
+) -> Labels:
+    """The members of the enums in a type, and the fields that are stored under another name.
+
+    A timer's arguments have no schema, so their labels also tell how each part is read.
+    """
+    found: Labels = {}
+    for inner_path, codec, is_outermost in places_in(root, is_legacy):
+        path = start + inner_path
+        here: dict[str, str] = {}
+        if isinstance(codec, Scalar):
+            enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
+            here = {
+                name: repr(member.value)
+                for cls in enums
+                for name, member in cls.__members__.items()
+            }
+        elif isinstance(codec, RecordCodec) and is_outermost:  # and no repetition of it
+            fields = [field for field, _ in codec.fields]
+            here = {
+                field.name: field.stored_name for field in fields if field.name != field.stored_name
+            }
+            # A key is looked up by its exact JSON text, so even the order of its fields matters.
+            if path.startswith(".keys()"):
+                here[KEY_FIELDS] = f"({', '.join(field.stored_name for field in fields)})"
+        if not is_legacy:
+            here |= _labels_since_level_9(codec)
+        if is_argument:
+            here |= _argument_labels(codec)
+        if here:
+            found[path] = found.get(path, {}) | here
+    return found
+
+
+def _labels_since_level_9(codec: Codec) -> dict[str, str]:
+    """Return the labels that release 0.8 lacks.
+
+    They cover enums whose values are not plain, such as Decimals or records. They also cover
+    `Tagged` unions, whose alternatives look alike when stored, and so get a tag.
+    """
+    if isinstance(codec, Members):
+        return {name: repr(data) for name, data in codec.names.items()}
+    if isinstance(codec, RecordCodec) and issubclass(codec.cls, Enum):
+        members = codec.cls.__members__.items()
+        with suppress(TypeError, ValueError, ValidationError):  # then no member can be stored
+            return {name: to_json(plain(codec.lower(member, ENCODE))) for name, member in members}
+    return _positions(codec) if isinstance(codec, Tagged) else {}
+
+
+def _argument_labels(codec: Codec) -> dict[str, str]:
+    """Return the labels that stand in for an argument's schema.
+
+    They name a record's fields, and tell numbers from times. If `hours: int` became a timedelta, a
+    waiting timer's 24 would be read as seconds, without any error.
+    """
+    if isinstance(codec, RecordCodec):
+        # A record that is stored as an array is read by position, so its fields' order matters.
+        return {
+            FIELD + field.stored_name: f"number {at}" if codec.is_array else "named"
+            for at, (field, _) in enumerate(codec.fields, 1)
+        }
+    if isinstance(codec, Scalar) and codec.allows(kinds.IntType, kinds.FloatType):
+        return {"its value": "a number"}
+    is_time = isinstance(codec, Scalar) and codec.allows(kinds.DateTimeType, kinds.TimeDeltaType)
+    return {"its value": "a time"} if is_time else {}
+
+
+def _positions(union: Tagged) -> dict[str, str]:
+    """Label the alternatives of a union by their positions, so that reordering them is noticed.
+
+    In `list[Payment] | list[Refund]`, the stored tag "list+" says only that it is the second list.
+    """
+    found: dict[str, str] = {}
+    for tag, codec in union.alternatives.items():
+        kind = tag.rstrip("+")
+        # A record's tag is already the name of its class, so only other alternatives get labels.
+        for inner in () if isinstance(codec, RecordCodec) else _class_names(codec):
+            found.setdefault(f"the {kind} of {inner}", f"{kind} number {tag.count('+') + 1}")
+    return found
+
+
+def _class_names(codec: Codec) -> list[str]:
+    """The names of the outermost records and of the enums in a type."""
+    if isinstance(codec, RecordCodec):
+        return [codec.cls.__name__.partition("[")[0]]
+    enums = [
+        info.cls.__name__
+        for info in getattr(codec, "infos", ())
+        if isinstance(info, kinds.EnumType)
+    ]
+    return [*enums, *(name for child in codec.children() for name in _class_names(child))]
+
+
+def positions_in(form: ValueType) -> list[dict[str, str]]:
+    """The meanings of the tags in those unions of a type that number their alternatives."""
+    unions = (part for part in form.traits.codecs if isinstance(part, Tagged))
+    return [_positions(union) for union in unions if any("+" in tag for tag in union.alternatives)]
+
+
+# Comparing them. `where` begins each message, and is the name of a field or a call.
+
+
+def relabelings(where: str, old: Labels, new: Labels, verb: str = "stored") -> list[str]:
+    """Return a loss for each name that would stand for other data, as when PAID goes from 1 to 2.
+
+    Renaming a member of an enum is no such change.
+    """
+    return [
+        f"{where}{path} has {name} {verb} as {stored}, but declared as {new[path][name]}"
+        for path, names in old.items()
+        for name, stored in names.items()
+        if new.get(path, {}).get(name, stored) != stored
+    ]
+
+
+def replacements(where: str, old: Labels, new: Labels) -> list[str]:
+    """The records in arguments that have lost one field and gained another, as euros for cents."""
+    found = []
+    for path in old.keys() & new.keys():
+        before = {name for name in old[path] if name.startswith(FIELD)}
+        after = {name for name in new[path] if name.startswith(FIELD)}
+        if before - after and after - before:
+            gone, came = min(before - after), min(after - before)
+            found.append(f"{where}{path} has {gone}, but its class has {came} instead")
+    return sorted(found)
+
+
+def renamings(old: Labels, new: Labels) -> list[str]:
+    """The stored data that would get another name, as in "CANCELED to CANCELLED".
+
+    These are not losses. The check of a release only lists them among its changes.
+    """
+    return [
+        f"{name} to {other}"
+        for path, names in old.items()
+        for name, stored in names.items()
+        for other, declared in new.get(path, {}).items()
+        if declared == stored and name not in new[path] and other not in names
+    ]
+
+
+def withdrawn(old: list[Labels], new: Labels) -> Labels:
+    """Return the numbered enum members in `old` whose numbers `new` lacks. Data may hold them.
+
+    If a release with REFUNDED = 4 is rolled back, orders may still hold a 4. The catalog remembers
+    that member, so that `reuses` can refuse a later HELD = 4, which would misread those orders.
+    """
+    found: Labels = {}
+    for path, names in (pair for labels in old for pair in labels.items()):
+        for name, stored in names.items():
+            if stored.lstrip("-").isdigit() and stored not in new.get(path, {}).values():
+                found.setdefault(path, {})[name] = stored
+    return found
+
+
+def reuses(where: str, lost: Labels, new: Labels) -> list[str]:
+    """Return a loss for each `withdrawn` member whose number `new` gives to another."""
+    return [
+        f"{where}{path} may hold {name} as {stored}, from a release that was rolled back; "
+        f"{REDECLARE}"
+        for path, names in lost.items()
+        for name, stored in names.items()
+        if stored in new.get(path, {}).values() and new[path].get(name) != stored
+    ]

@@ -1,0 +1,232 @@
+"""Runs a program's `migrate` as a write of the new class, while the stores hold the old state.
+
+The new class needs to see the converted state, but nothing may change before the switch. So for the
+length of the run, each converted table reads through its `TableConverter`, and a table that moves
+to another field is swapped into that field's store. Afterwards we put everything back.
+
+Stopping `migrate`
+------------------
+A table stops `migrate` by raising TooManyItems at a size limit, Misread for data of another type,
+or MetUnknownFields to make it start over. The program could swallow these with a bare `except`. The
+table therefore also saves the exception in `transaction.migrate_signal`, and we raise it again.
+
+The transaction
+---------------
+`run` makes the same four calls as any write:
+
+- `begin` opens the transaction. From then on, each view keeps the mutable objects that `migrate`
+  fetches or assigns in `held`, and encoded values in `changes`, with None for a removal.
+- `settle` encodes the held objects, and adds those that were assigned or have changed to `changes`.
+  Checks of the result read `changes`, so they must come after it.
+- `commit` captures `changes`. Any check that may refuse the migration must come before it.
+- `end` clears the views and closes the transaction, whether or not it was committed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import NamedTuple
+
+from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._commands.state.computed import Interrupted
+from pyraft_fast.errors import CommandError, TryAgain, text_of
+from pyraft_fast.machines._classes.machine import NothingYet
+from pyraft_fast.machines._classes.mistakes import check_finished
+from pyraft_fast.machines._classes.state_fields import VERSION
+from pyraft_fast.machines._state.attributes import bindings_of, refuse_rebound
+from pyraft_fast.machines._state.migrate_signals import MetUnknownFields, Misread, TooManyItems
+from pyraft_fast.machines._versions.conversion import Convert, TableConverter
+from pyraft_fast.machines._versions.converters import like_a_command
+from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.result_checks import check_dropped, check_losses, check_timers
+from pyraft_fast.machines._versions.stores import swap
+
+
+class FieldConverter(NamedTuple):
+    """How a field gets its new values."""
+
+    source: str  # the field that has the old ones
+    convert: Convert
+
+
+class MigrateWrite:
+    """The write of one migration, which can be run any number of times.
+
+    `converters` covers all converted fields, and `conversions` the tables among them.
+    """
+
+    def __init__(
+        self,
+        plan: Plan,
+        converters: dict[str, FieldConverter],
+        conversions: dict[str, TableConverter],
+    ) -> None:
+        self.plan = plan
+        self.release = plan.release
+        self._lineage = plan.lineage
+        self._transaction = plan.lineage.transaction
+        self._converters = converters
+        self._conversions = conversions
+
+    def run(self, items_max: int, is_alone: bool = False) -> None:
+        """Convert the single values and run `migrate`. The caller must capture the changes.
+
+        Raises TooManyItems if it loops over a table with more than `items_max` items, or changes
+        more than three times as many in all. 0 sets no limit. With `is_alone`, it may change no
+        other machine.
+        """
+        transaction, fields = self._transaction, self.release.machine._fields
+        self.plan.check()
+        with self._as_new_class(items_max):
+            fields.assign(VERSION, self.release.version)
+            singles = self._convert_single_values()
+            if self.plan.runs_migrate:
+                self._call_migrate()
+
+            # `held` has the mutable values that `migrate` has fetched. `settle` skips one that
+            # equals the stored value, unless `assigned_names` marks it as assigned. Suppose a
+            # converter turns [] into [1], and `migrate` empties that list again. Without the mark,
+            # the converter's [1] would stay in `changes`, and be stored.
+            fields.assigned_names.update(fields.held.keys() & singles)
+            transaction.settle()
+            self._check_size(items_max, is_alone)
+            self._drop_single_values()
+
+            # These can be checked only now, since `migrate` may have replaced what did not fit. The
+            # first two come first because their messages are more helpful: they name a field.
+            check_losses(self.plan)
+            check_timers(self.plan)
+            self.plan.check_not_skipped()
+            transaction.commit()
+
+    def _drop_single_values(self) -> None:
+        """Delete those in `drops`. Dropped tables are emptied only when the switch is applied."""
+        check_dropped(self.plan)  # the removals would hide the values that it looks for
+        for name in self.plan.drops:
+            self.release.machine._fields.remove(name)
+
+    @contextmanager
+    def _as_new_class(self, items_max: int) -> Iterator[None]:
+        """Open a write in which the new class sees the converted state, and then put all back."""
+        release, transaction = self.release, self._transaction
+        views = release.views
+        # These fields are stored with a type that does not fit, so `migrate` may replace them but
+        # not read them. In `view.misread`, the store's name stands for all items of a table.
+        misread = self.plan.misread_fields()
+        # The objects that the machine's attributes name now, for `refuse_rebound` to compare.
+        bindings = bindings_of(release.machine)
+
+        swap_renamed(self.plan)
+        try:
+            for name, converter in self._conversions.items():
+                release.tables[name].conversion = converter
+            for view in views:
+                view.is_incomplete = False  # the conversions supply the generated defaults
+            for name, reasons in misread.items():
+                view = release.view_of(name)
+                view.misread[view.store_name if name in release.tables else name] = reasons
+            # The flags say that this is a write, and that it may not block in `self.wait`.
+            transaction.begin(f"{self._lineage.name}.migrate", True, False)
+            transaction.scan_items_max = items_max
+            transaction.migrate_signal = None
+            yield
+        except Misread as error:
+            raise CommandError(
+                f"`migrate` would misread the stored data: {error}. Declare that field with its "
+                "stored type, or give it a converter with @converts"
+            ) from None
+        finally:
+            transaction.end()
+            transaction.scan_items_max = 0
+            for view in views:
+                view.misread.clear()
+            swap_renamed(self.plan)
+            # This resets `conversion` and `is_incomplete` to what the catalog says.
+            self._lineage.follow_catalog()
+            # Refuse a `migrate` that has set a field through the class or `__dict__`, which stores
+            # nothing. A valid `self.users = {...}` also rebinds the attribute, but `end` has
+            # restored that one by now.
+            refuse_rebound(bindings, "`migrate`")
+
+    def _convert_single_values(self) -> set[str]:
+        """Convert the fields that are no tables, and return those that had a value."""
+        fields = self.release.machine._fields
+        values = {}
+        for name, (source, convert) in self._converters.items():
+            stored = fields.data.get(source)
+            # `forms` has only the single values. One that was never assigned is not converted. If
+            # it has a `@converts`, it reads as the new class's default after the switch.
+            if name in fields.forms and stored is not None:
+                values[name] = convert(source, stored)
+                # A `@converts` may move the value to another field, so we remove its source. If the
+                # field is the same, `update` below puts the new value in its place.
+                if name in self.plan.converters:
+                    fields.remove(source)
+        fields.changes.update(values)
+        return set(values)
+
+    def _call_migrate(self) -> None:
+        """Call `migrate`, and raise again any exception that should have stopped it."""
+        transaction = self._transaction
+        migrate = like_a_command(transaction.decimals, self.release.machine.migrate)
+        with reporting_errors():
+            try:
+                # `migrate` gets the stored version. The check refuses a coroutine as its result.
+                check_finished(migrate(self.plan.old_version))
+            finally:
+                if transaction.migrate_signal is not None:
+                    raise transaction.migrate_signal
+            # A table raises TryAgain if a stored value does not fit its type, as with an enum
+            # member of a release that was rolled back. It saves that error in `pending_exception`,
+            # the field for any exception that makes a command wait or retry. If `migrate` has
+            # caught the error, it has gone on without the item, and must fail.
+            if isinstance(transaction.pending_exception, TryAgain):
+                raise transaction.pending_exception
+
+    def _check_size(self, items_max: int, is_alone: bool) -> None:
+        """Raise TooManyItems for too many changes, or CommandError if they break `is_alone`."""
+        used_views = self._transaction.write_sets
+        # The factor leaves room for several changes per item. A move to another table makes two.
+        if 0 < 3 * items_max < sum(len(view.changes) for view in used_views):
+            raise TooManyItems
+
+        # Other machines take writes while a large `migrate` runs, which its result would undo.
+        our_machine = self.release.machine._fields.machine_key
+        if is_alone and any(
+            (view.changes or view.deadlines) and view.machine_key != our_machine
+            for view in used_views
+        ):
+            raise CommandError(
+                f"`migrate` cannot walk more than {thresholds.migrated_items_max:,} items and "
+                "change other machines; keep the dict, and move its items with a write that "
+                "takes a few hundred at a time"
+            )
+
+
+def swap_renamed(plan: Plan) -> None:
+    """Move renamed tables to their new stores, or back again.
+
+    A class is refused if two converters name the same field, as source or as target. So there is no
+    chain like a -> b, b -> c: the swaps are disjoint, and a second call undoes them. Indexes would
+    not match the swapped contents, so we stop them. They are rebuilt when they are next needed.
+    """
+    plan.lineage.stop_views()
+    for first, other in plan.swaps:
+        swap(plan.lineage.transaction.databases, first, other)
+
+
+@contextmanager
+def reporting_errors() -> Iterator[None]:
+    """Turn the program's own errors in `migrate` into a CommandError.
+
+    A lack of memory, a time limit and the three exceptions from tables pass, for callers to handle.
+    """
+    try:
+        yield
+    except (MemoryError, Interrupted, TooManyItems, Misread, MetUnknownFields):
+        raise
+    except NothingYet:
+        raise CommandError("`migrate` cannot wait: take out its `self.wait`") from None
+    except BaseException as error:  # SystemExit too
+        raise CommandError(f"`migrate` raised {type(error).__name__}: {text_of(error)}") from error

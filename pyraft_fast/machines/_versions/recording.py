@@ -1,0 +1,205 @@
+"""Works out the catalog entry for a class that all nodes share.
+
+The next release will be checked against this entry, and may have none of today's classes. So the
+entry describes the class, and also carries forward what earlier ones have left in the data: removed
+fields, the numbers of enum members that were rolled back, and defaults that are not stored yet.
+
+The leader proposes the result of `record` whenever the class in charge is not `is_recorded`, and as
+part of each switch. A key is left out below the level at which all nodes know it.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._base.serialization import packb
+from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.carry_over import (
+    complete_fields,
+    first_defaults_of,
+    has_recorded_calls,
+    replaced_fields,
+    retyped_fields,
+)
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.compatibility import evolution_of
+from pyraft_fast.machines._versions.description import Description
+from pyraft_fast.machines._versions.labels import Labels, withdrawn
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.schema import Schema, field_of_path, record_fields
+
+ROLLBACK_TARGETS_MAX: Final = 32
+
+
+def record(lineage: Lineage, release: Release) -> dict[str, Any]:
+    """Return the fields of the `CatalogEntry` that describes a class. This stores nothing."""
+    lineage.follow_catalog()
+    entry, rules = lineage.entry, release.rules
+    new = _description_to_record(release)
+    # If `new` replaces a legacy description, it may show records that were never completed.
+    complete = sorted(
+        name for name in complete_fields(release, entry) if new.schema[name] == entry.schema[name]
+    )
+    recorded: dict[str, Any] = {
+        "version": release.version,
+        "schema": new.schema,
+        "labels": new.labels,
+        "has_own_codecs": not new.is_legacy,
+        "complete": complete,
+        "defaults": _encoded_defaults(release),
+    }
+
+    if entry.version == release.version:  # no rollback leads back across a migration
+        recorded["former"] = _rollback_targets(release, entry, new)
+    if rules.records_drops:
+        recorded["drops"] = sorted(release.dropped)
+    if rules.records_kinds:
+        recorded["kinds"] = release.kinds
+    if not rules.keeps_removed_fields:
+        return recorded
+
+    # Under a legacy description, a path counts as deleted even if it lies in a type that we could
+    # not look into. So when that description is replaced, all paths are deleted again.
+    deleted = entry.dropped if new is release.description else []
+    # The defaults of a timer's arguments come from its write, and not from the table's type.
+    incomplete = {*new.with_defaults} - {*complete, *release.shape.timers}
+    return recorded | {
+        "removed": _removed(lineage, release),
+        "calls": entry.calls | new.calls,  # timers may still wait for earlier classes' commands
+        "dropped": sorted(release.dropped.keys() & deleted),
+        "secrets": new.secrets,
+        "withdrawn": _withdrawn(lineage, release),
+        "texts": _plain_strings(new, entry),
+        "first_defaults": {
+            name: first_defaults_of(release, entry, name, new) for name in incomplete
+        },
+    }
+
+
+def is_recorded(lineage: Lineage, release: Release) -> bool:
+    """Whether the catalog describes this very class.
+
+    This must ask for no more than `record` sets, or the leader would record the class for ever.
+    """
+    entry = lineage.entry
+    is_outdated_legacy = release.description is not _description_to_record(release)
+    if entry.version != release.version or is_outdated_legacy or entry.schema != release.schema:
+        return False
+
+    rules = release.rules
+    if rules.records_kinds and entry.kinds != release.kinds:
+        return False
+    if rules.records_drops and entry.drops != sorted(release.dropped):
+        return False
+    # This rule and `keeps_removed_fields` both begin at level 6.
+    if rules.records_timer_calls and not (
+        has_recorded_calls(release, entry)
+        and entry.secrets == release.description.secrets
+        and entry.texts == _plain_strings(release.description, entry)
+    ):
+        return False
+
+    # Only the names count, since a recorded default stays when the class changes its own.
+    has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
+    # If the class no longer drops a path, the entry must stop listing it as done. Otherwise a
+    # later class that drops it again could skip the deletion.
+    has_drops = release.dropped.keys() >= {*entry.dropped}
+    return has_defaults and has_drops and entry.labels == release.labels
+
+
+def _description_to_record(release: Release) -> Description:
+    """Return the current description, unless the level still demands the entry's legacy one."""
+    return release.current if release.rules.has_own_codecs else release.description
+
+
+def _encoded_defaults(release: Release) -> dict[str, bytes]:
+    """Return the defaults of the single values. A record among them gains any field it lacks."""
+    fields, rules = release.machine._fields, release.rules
+    return {
+        name: packb(rules.writer_of(fields.forms[name]).completed(stored))
+        for name, stored in fields.defaults.items()
+    }
+
+
+def _rollback_targets(release: Release, entry: CatalogEntry, new: Description) -> list[int]:
+    """Return the checksums of the classes to which the program can roll back from this one."""
+    outgoing = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
+    targets = [*dict.fromkeys([*entry.former, *outgoing])][-ROLLBACK_TARGETS_MAX:]
+    if retyped_fields(release, entry):
+        # Earlier classes could not read what the retyped field is going to hold, so no rollback
+        # remains. A negative number is no checksum, but a flag of `_legacy`, and must stay.
+        return [checksum for checksum in targets if checksum < 0]
+    if new.is_legacy:
+        return targets
+    # Two different classes may have the same legacy description. If we kept its checksum while
+    # recording one of them, the other would pass for a rollback, and its types would go unchecked.
+    return [checksum for checksum in targets if checksum != release.legacy_checksum]
+
+
+def _plain_strings(description: Description, entry: CatalogEntry) -> dict[str, dict[str, bool]]:
+    """Return which strings of a class count as plain `str`, by field and path.
+
+    A class is refused if it gives a plain string a type that may rewrite it, like `HttpUrl`. So
+    once a class of this version has had such a type, the string never counts as plain again.
+    Otherwise that class could not be deployed again after a rollback.
+    """
+    known = entry.texts if description.shape.version == entry.version else {}
+    return {
+        name: {path: own[path] and known.get(name, {}).get(path, True) for path in own}
+        for name, own in description.texts.items()
+        if own
+    }
+
+
+def _removed(lineage: Lineage, release: Release) -> Schema:
+    """The fields whose data stay while a class is in charge that does not declare them."""
+    entry = lineage.entry
+    removed = dict(entry.removed)
+    migrated = release.migrated if release.version != entry.version else ()
+    schema = entry.schema_with_removed
+    # Besides the recorded fields, look at removed ones that this class declares again. Their
+    # records may come back with fewer fields than they were stored with.
+    for name in sorted(entry.schema.keys() | (schema.keys() & release.schema.keys())):
+        if lineage.holds(name, schema):
+            removed |= evolution_of(release, name, entry).removed
+
+    # A path leaves the list when it is declared again, or when a migration deals with its field.
+    declared = set(release.schema)
+    for name, described in release.schema.items():
+        declared |= record_fields(name, described)
+
+    remaining = {}
+    for path, described in removed.items():
+        # In a very large type, the new class may know the same data by another path.
+        for new_path in _description_to_record(release).proper_paths(path, removed):
+            if new_path not in declared and field_of_path(path) not in migrated:
+                remaining[new_path] = described
+    return remaining
+
+
+def _withdrawn(lineage: Lineage, release: Release) -> dict[str, Labels]:
+    """The enum members that stored values and timers may have, though this class lacks them.
+
+    If REFUNDED = 4 is rolled back, orders may still hold a 4. No later member may take it.
+    """
+    entry = lineage.entry
+    schema = entry.schema_with_removed
+
+    # We keep those members, withdrawn earlier or recorded now, whose numbers this class lacks.
+    # A field that is empty, or that the migration converts or drops, keeps no old numbers.
+    members = {
+        name: withdrawn(
+            [entry.withdrawn_from(name), entry.labels.get(name, {})],
+            release.labels.get(name, {}),
+        )
+        for name in schema.keys() - replaced_fields(release, entry)
+        if lineage.holds(name, schema)
+    }
+
+    if release.shape.timers:
+        for name, new in (entry.calls | release.description.calls).items():
+            before = [entry.withdrawn.get(f"{name}()", {}), entry.calls.get(name, {})]
+            # A key like "ship()" stands for the arguments of the timers that call `ship`.
+            members[f"{name}()"] = withdrawn(before, new)
+    return {name: lost for name, lost in members.items() if lost}

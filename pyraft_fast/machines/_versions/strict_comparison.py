@@ -1,0 +1,52 @@
+"""Compares two described types, and reports all that the new one lacks.
+
+`evolution` lets a class remove a field, because the data stay in the store. That is not so for a
+converter, whose result replaces the old value, or for a key, which must keep its exact text. Those
+get this comparison, as do the types of calls between releases, and classes in old logs.
+
+`where` is the path of the type, for messages. A `new` of None means that it is not declared at all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pyraft_fast.machines._versions.alignment import OPTIONAL, Type, aligned, in_terms_of
+from pyraft_fast.machines._versions.schema import is_bare
+
+
+def strict_losses(where: str, old: Type, new: Type | None, may_grow: bool = True) -> list[str]:
+    """`differences` for a whole field, where an `int` is not stored like an `int | None`."""
+    found = list(differences(where, old, new, may_grow))
+    # One is stored as it is and the other as msgpack, so here a wider type is a loss too.
+    if not found and new is not None and is_bare(old) != is_bare(new):
+        return list(differences(where, old, new, may_grow=False))
+    return found
+
+
+def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) -> Iterator[str]:
+    """Why values stored as `old` cannot be used as `new`.
+
+    With `may_grow`, new alternatives and new fields with a default do not count.
+    """
+    if new is not None:
+        old, new = aligned(old, new)
+    return _differences(where, old, new, may_grow)
+
+
+def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Iterator[str]:
+    old = in_terms_of(old, new or {})
+    if new is None:
+        yield f"{where} is stored, but no longer declared"
+    elif old.keys() - new.keys() or (not may_grow and new.keys() - old.keys()):
+        yield f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
+    else:
+        for name, parts in old.items():
+            # A field that gains or loses its default is still the same field, so we ignore the "?".
+            stored = {part.removesuffix(OPTIONAL): schema for part, schema in parts.items()}
+            declared = {part.removesuffix(OPTIONAL): schema for part, schema in new[name].items()}
+            for part, schema in stored.items():
+                yield from _differences(where + part, schema, declared.get(part), may_grow)
+            for part in declared:
+                if part not in stored and not (may_grow and part + OPTIONAL in new[name]):
+                    yield f"{where}{part} is declared, but not stored"

@@ -1,0 +1,113 @@
+"""Tells the views of a class how to treat values that other classes have stored.
+
+Commands cannot afford to compare their class with the catalog. So whenever a machine's entry
+changes, we work out what it means for each view, and leave the result in the view's attributes:
+
+- `is_incomplete`: an item may lack a generated default, and a read that meets one gets TryAgain.
+- `defaults` and `first_defaults` give missing values the default that they have had so far.
+- `conversion` finds an item's converted value while the store still has the old one.
+- `may_drop`: writes delete the records' fields that `drops` names.
+- `retyped` has the empty fields whose type this class changes. Writes to them get TryAgain until
+  the class is recorded, since other nodes could not read the values.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._base.serialization import unpackb
+from pyraft_fast.machines._versions.carry_over import (
+    complete_fields,
+    first_defaults_of,
+    kept_fields,
+    retyped_fields,
+)
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.conversion import Conversion
+from pyraft_fast.machines._versions.first_defaults import FirstDefaults
+from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.schema import record_fields
+
+
+def set_up_views(release: Release, entry: CatalogEntry) -> None:
+    """Set the defaults, conversions and `may_drop` of a class's views."""
+    _set_up_defaults(release, entry)
+
+    for name, table in release.tables.items():
+        if release.version != entry.version or name not in entry.converting:
+            table.conversion = None
+        elif entry.is_computed:  # otherwise it is from an old log, and `Lineage` resumes it
+            table.conversion = Conversion(table)
+
+    may_drop = _may_drop(release, entry)
+    for view in release.views:
+        view.may_drop = may_drop
+
+
+def block_retyped_fields(release: Release, entry: CatalogEntry) -> None:
+    """Set `retyped`, for the class in charge. A table's store name stands for all of its items."""
+    retyped = retyped_fields(release, entry)
+    release.machine._fields.retyped = retyped - release.tables.keys()
+    for name, table in release.tables.items():
+        table.retyped = {table.store_name} if name in retyped else set()
+
+
+def _set_up_defaults(release: Release, entry: CatalogEntry) -> None:
+    """Tell a class's stores which defaults apply, and where generated ones may be missing."""
+    fields = release.machine._fields
+    # A single value that was never assigned reads as its entry in `defaults`. These are
+    # encoded, so they come from `written_shape`, the class with this level's encodings.
+    fields.defaults = release.written_shape.defaults | _kept_defaults(release, entry)
+    _set_up_first_defaults(release, entry)
+
+    lacking = set(release.with_generated) - complete_fields(release, entry)
+    # All single values share one view, and so one flag.
+    fields.is_incomplete = bool(lacking - release.tables.keys())
+    for name, table in release.tables.items():
+        table.is_incomplete = name in lacking
+
+
+def _kept_defaults(release: Release, entry: CatalogEntry) -> dict[str, Any]:
+    """Return the recorded defaults of single values, which overrule those of the class.
+
+    If `limit: int = 10` was never assigned, it must not become 20 on the upgraded nodes alone.
+    """
+    defaults = entry.defaults
+    if not defaults:
+        return {}
+    names = kept_fields(release, entry)
+    return {name: unpackb(default) for name, default in defaults.items() if name in names}
+
+
+def _set_up_first_defaults(release: Release, entry: CatalogEntry) -> None:
+    """Give a `FirstDefaults` to each store whose class has changed a default not yet stored."""
+    for view in release.views:
+        view.first_defaults = None
+    for field in entry.first_defaults.keys() & release.with_defaults:
+        first = first_defaults_of(release, entry, field, release.description)
+        changed = first.items() - release.description.defaults[field].items()
+        if changed:
+            view = release.view_of(field)
+            view.first_defaults = view.first_defaults or FirstDefaults()
+            view.first_defaults.add(view.form_of(field), dict(changed))
+
+
+def _may_drop(release: Release, entry: CatalogEntry) -> bool:
+    """Whether the writes of a class delete the removed fields that it names in `drops`.
+
+    The leader deletes them in one pass over the items. Writes must delete them too, or one
+    could copy such a field into an item that the pass has already visited.
+
+    But a release on only some nodes may be rolled back. So writes begin only when the catalog
+    has these `drops`, which shows that all nodes have them. Below level 10, it records no
+    `drops`, so we wait until its schema no longer has the fields.
+    """
+    # With no paths to drop, or no recorded class to roll back to, we need not wait.
+    if not (release.dropped and entry.schema):
+        return True
+    if release.rules.records_drops:
+        # The entry's `drops` has the paths that the recorded class names, and its `dropped`
+        # those that the leader has already deleted.
+        return release.dropped.keys() <= {*entry.drops, *entry.dropped}
+    declared = (path for pair in entry.schema.items() for path in record_fields(*pair))
+    return release.dropped.keys().isdisjoint(declared)
