@@ -119,7 +119,7 @@ def test_a_guide_prints_what_it_shows(page: str, reader: Reader) -> None:
 
 
 def test_a_browser_gets_changes_and_does_not_keep_the_server_running(reader: Reader) -> None:
-    shop, _, app, route, *_ = blocks("web.md", "python")
+    shop, _, app, _, route, *_ = blocks("web.md", "python")
     machine = shop.partition("node = ")[0]
     (reader.folder / "live.py").write_text(f"from fastapi import FastAPI\n{machine}{app}{route}")
     (flag,) = re.findall(r"Start uvicorn with `(.*?)`", (DOCS / "web.md").read_text())
