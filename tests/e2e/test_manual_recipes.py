@@ -1,0 +1,158 @@
+"""Recipes that the manual gives within a sentence work as they are written there."""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+
+from pyraft_fast import Index, Machine, RaftNode, Table, read, write
+from pyraft_fast.client import Client
+from pyraft_fast.errors import NoAnswer
+from pyraft_fast.ready import Changed, Config, Queue
+from tests.e2e.cluster import LOOPBACK, WAIT_SECONDS, connect, eventually, free_port
+from tests.e2e.command_line import command
+from tests.support.manual import DOCS, blocks
+
+
+@dataclass
+class Order:
+    state: str
+    created: int | None
+
+
+class Shop(Machine):
+    is_set_up: bool = False
+    sessions: Table[str, str]
+    orders: dict[int, Order]
+    by_state: Index[Order] = Index("orders", "state", "created")
+
+    @write
+    def set_up(self) -> None:
+        self.is_set_up = True
+        self.orders.update({1: Order("new", None), 2: Order("new", 5)})
+
+    @read
+    def is_open(self) -> bool:
+        return self.is_set_up
+
+    @read
+    def dates(self, query: str) -> list[int | None]:
+        return [order.created for order in eval(query, {"by_state": self.by_state})]
+
+    @write
+    def expires_after(self, code: str) -> bool:
+        self.sessions.setdefault("a", "ann")
+        exec(code, {"self": self, "id": "a"})
+        return self.sessions.seconds_left("a") is not None
+
+
+class Seats(Machine):
+    owners: dict[str, str]
+
+    @write
+    def book(self, seat: str, name: str) -> None:
+        self.owners[seat] = name
+
+    @read
+    def owner(self, seat: str) -> str | None:
+        return self.owners.get(seat)
+
+
+class Mail(Queue):
+    pass
+
+
+def recipe(page: str, words: str) -> str:
+    """The one piece of inline code on a page that contains these words."""
+    prose = re.sub(r"(?s)```.*?```", "", (DOCS / page).read_text())
+    (code,) = {code for code in re.findall(r"`([^`]+)`", prose) if words in code}
+    return code
+
+
+def new_node(folder: Path, **options: Any) -> RaftNode:
+    address = f"{LOOPBACK}:{free_port()}"
+    return RaftNode("1", address, folder=folder, machines=[Shop, Seats, Mail, Config], **options)
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[RaftNode]:
+    with new_node(tmp_path / "n1") as node:
+        yield node
+
+
+def test_a_leader_task_stores_the_first_data(tmp_path: Path) -> None:
+    names = {"Shop": Shop}
+    exec(recipe("machines.md", "async def set_up"), names)
+    with new_node(tmp_path, leader_tasks=[names["set_up"]]) as node:
+        eventually(node.sync[Shop].is_open)
+
+
+def test_a_lifespan_of_your_own_shares_its_loop_with_leader_tasks(tmp_path: Path) -> None:
+    loops = []
+
+    async def task(node: RaftNode, token: int) -> None:
+        loops.append(asyncio.get_running_loop())
+
+    names = {"contextlib": contextlib, "node": new_node(tmp_path, leader_tasks=[task])}
+    (code,) = [code for code in blocks("web.md", "python") if "def lifespan" in code]
+    exec(code, names)
+    app = FastAPI(lifespan=names["lifespan"])
+    app.post("/seats/{seat}")(names["node"].retrying()[Seats].book)
+    with TestClient(app) as web:
+        assert web.post("/seats/a1?name=ann").status_code == 200
+        assert names["node"].sync[Seats].owner("a1") == "ann"
+        assert eventually(lambda: loops) == [web.portal.call(asyncio.get_running_loop)]
+
+
+def test_a_subscript_finds_items_that_the_whole_index_skips(node: RaftNode) -> None:
+    exec(recipe("machines.md", "sync[Shop].set_up"), {"node": node, "Shop": Shop})
+    assert node.sync[Shop].dates(recipe("indexes.md", "by_state.values()")) == [5]
+    assert node.sync[Shop].dates(recipe("indexes.md", '"new", None')) == [None]
+
+
+def test_an_expiry_is_set_and_removed(node: RaftNode) -> None:
+    assert node.sync[Shop].expires_after(recipe("pitfalls.md", "id, 3600"))
+    assert not node.sync[Shop].expires_after(recipe("pitfalls.md", "id, None"))
+
+
+def test_a_setting_is_changed_only_from_the_version_that_was_read(node: RaftNode) -> None:
+    node.sync[Config].set("banner", "new", expected=0)
+    node.sync[Config].set("other", "value")
+    names = {"node": node.sync, "Config": Config}
+    exec(recipe("ready.md", "old =").replace("await ", ""), names)
+    change = recipe("ready.md", "old.version").replace("await ", "")
+    exec(change, names)
+    with pytest.raises(Changed):
+        exec(change, names)
+
+
+def test_a_second_get_receives_the_job(node: RaftNode) -> None:
+    names = {"node": node, "Mail": Mail}
+    exec(recipe("edge-cases.md", "call ="), names)
+    with pytest.raises(NoAnswer):
+        names["call"].get(0.05)
+    node.sync[Mail].put("ann")
+    assert names["call"].get(WAIT_SECONDS).body == "ann"
+
+
+def test_data_are_copied_back_from_a_restored_node(node: RaftNode, tmp_path: Path) -> None:
+    node.sync[Seats].book("a1", "ann")
+    node.call("set", "colour", "red")
+    assert command("backup", node.addr, tmp_path / "b")[0] == 0
+    node.sync[Seats].book("a1", "bob")
+    node.call("flushall")
+    assert command("restore", tmp_path / "b", "-i", 1, "--dir", tmp_path / "new")[0] == 0
+
+    with new_node(tmp_path / "new") as restored:
+        with Client(node.addr) as live, Client(restored.addr) as old:
+            exec(recipe("backup.md", "live[Seats]"), {"live": live, "old": old, "Seats": Seats})
+        with connect(node.port) as live, connect(restored.port, decode_responses=False) as old:
+            exec(recipe("backup.md", "live.restore"), {"live": live, "old": old, "key": "colour"})
+    assert (node.sync[Seats].owner("a1"), node.call("get", "colour")) == ("ann", "red")
