@@ -276,7 +276,7 @@ MEASURES: Final = (
     ),
     Measure(
         "pyraft_handler_seconds_total", COUNTER,
-        "Time spent in handlers (sampled), including writes sent to other nodes.",
+        "Time that this node spent in handlers (sampled). It runs the writes of all nodes.",
         _handler_seconds, ("command",),
     ),
     Measure(
