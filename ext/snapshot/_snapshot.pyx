@@ -46,7 +46,9 @@ cdef extern from "Python.h":
     PyObject* Py_None
     bint PyUnicode_IS_COMPACT_ASCII(object text)
     void* PyUnicode_1BYTE_DATA(object text)
+    bint PyType_IsSubtype(PyTypeObject* kind, PyTypeObject* base)
     # For borrowed references
+    bint is_any_dict "PyDict_Check"(PyObject* value)
     PyTypeObject* kind_of "Py_TYPE"(PyObject* value)
     Py_ssize_t size_of "Py_SIZE"(PyObject* value)  # of bytes, a list, a tuple or a deque
     PyObject* item_at "PySequence_Fast_GET_ITEM"(PyObject* items, Py_ssize_t at)
@@ -75,6 +77,7 @@ cdef extern from "packed_value.h":
         const unsigned char* data
 
 include "limits.pxi"
+include "reference_counts.pxi"
 include "_entry_pack.pxi"
 include "_snapshot_layouts.pxi"
 include "_snapshot_chunks.pxi"
@@ -82,6 +85,7 @@ include "_snapshot_scalars.pxi"
 include "_snapshot_values.pxi"
 include "_snapshot_streams.pxi"
 include "_snapshot_tagged.pxi"
+include "_snapshot_aliases.pxi"
 
 
 @cython.final

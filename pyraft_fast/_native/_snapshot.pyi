@@ -16,6 +16,7 @@ def learn_layouts(
     consumer: object,
     delivery: object,
 ) -> None: ...
+def find_aliases(data: dict[Any, Any], /) -> list[list[list[Any]]]: ...
 
 @final
 class StoreEncoder:

@@ -10,7 +10,7 @@ deadlines, and the time of the current log entry. The store of database 0 owns a
     databases          store, databases, selection, view, interfaces
     expiry             field_expiry, ttl_pause
     rolling upgrades   agreement, rules, behaviour
-    snapshots          codes, stream_codes; for restored backups, counters and kinds
+    snapshots          codes, stream_codes, aliases; for restored backups, counters and kinds
     Redis' features    watches, scans, script_cache, script_limits, libraries, rng
     plain handlers     value_check, undo, unstorable, pruning, copies, handler_warnings
     nodes that differ  full_checks, repairs, entries

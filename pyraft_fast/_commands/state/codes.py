@@ -63,7 +63,8 @@ STREAM: Final = 10
 DATABASE: Final = 11  # the database that the following items belong to
 LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
 EXPIRING_HASH: Final = 13  # each field with its value and its deadline
-KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})  # items whose names are no keys of the data
+ALIAS: Final = 14  # two places that hold the same list or dict; see `aliases`
+KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY, ALIAS})  # their names are no keys of the data
 
 # Where long strings may stay undecoded when a snapshot is loaded: 0 is the value itself, and 1 its
 # elements. A stream keeps its entries in snapshot encoding, so those are not decoded at all.

@@ -90,6 +90,7 @@ class Databases(Generic[StoreT]):
         "first_keys",
         "full_checks",
         "is_digesting",
+        "may_have_aliases",
         "once",
         "repairs",
         "seed",
@@ -105,6 +106,7 @@ class Databases(Generic[StoreT]):
         self.seed = b""  # the cluster's seed for random numbers; see `rng`
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_digesting = False  # true while an entry is applied whose changes are digested
+        self.may_have_aliases = False  # only handlers make them; see `aliases`
         self.once: OnceSessions  # the record of retried writes; the applier sets it
         self.users = Users(self)
         self.repairs = Repairs(self)

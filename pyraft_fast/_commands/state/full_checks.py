@@ -8,7 +8,7 @@ So the key is noted in `tracker.stored.unchecked`, and `_server.digests.check_sc
 proposes a log entry with such keys. For each of them, every node then
 
 - digests the whole value, so that the nodes can be compared,
-- replaces members of enums by their values and copies shared parts, as a snapshot would, and
+- replaces members of enums by their values, as a snapshot would, and copies shared parts, and
 - looks for a *fault*: a part that cannot be stored, and so makes snapshots fail.
 
 The noted keys and the faults are local to a node, and are in no snapshot. So the entry's digest
@@ -100,8 +100,8 @@ class FullChecks:
         elif check.values > VALUES_MAX:
             self._warn_of_size(name)
 
-        # A list or dict that is stored in two places would become two after a restart, so we copy
-        # it now. `surveys` is true from the level that does so, `rules.SEPARATE_PARTS`. A value
+        # A list or dict that is stored in two places becomes two here, at the same entry on all
+        # nodes. `surveys` is true from the level that does so, `rules.SEPARATE_PARTS`. A value
         # within the limit has no cycle, which `separate_shared` requires.
         separates = store.tracker.stored.surveys and check.values <= VALUES_MAX
         if separates and separate_shared(store.data, key, copy_other):

@@ -161,6 +161,7 @@ TAGGED_SCALARS: Final = 10  # handlers can store decimals, dates, UUIDs and long
 # Built-in commands do not replace a list that the running handler has fetched, but change it in
 # place. If they move a value or element that awaits its check for faults, the new key is checked.
 HELD_CONTAINERS: Final = 10
+SAVED_ALIASES: Final = 10  # a part that awaits its full check stays shared in a snapshot
 LIVE_ITERATORS: Final = 10  # a loop over a deque or a set follows the changes to it
 TYPED_NUMBERS: Final = 10  # INCR, HINCRBY and the like keep the type of a handler's number
 RECORD_ARGUMENTS: Final = 10  # `node.call` takes a record as an element or as a field's value

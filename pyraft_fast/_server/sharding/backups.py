@@ -14,6 +14,7 @@ from typing import Any
 from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._commands.state.agreement import read_agreement
 from pyraft_fast._commands.state.codes import (
+    ALIAS,
     DATABASE,
     KEYLESS,
     SCRIPT,
@@ -132,7 +133,8 @@ def _survey(path: str) -> tuple[State, list[int]]:
 
 def _kept(path: str, owned: Slots, ahead_ms: int, is_first: bool) -> Iterator[Item]:
     for store, item in _by_store(path):
-        if store == STORE or item.code == WATCH:
+        # An alias may name a key that is left out.
+        if store == STORE or item.code in (WATCH, ALIAS):
             continue
         if isinstance(store, str) or item.code in KEYLESS:
             if is_first or item.code == SCRIPT:

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from pyraft_fast._commands.state.codes import ABSENT, DATABASE, freeze, thaw
+from pyraft_fast._commands.state.codes import ABSENT, ALIAS, DATABASE, freeze, thaw
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._native._entry import packb, unpackb
@@ -87,7 +87,7 @@ def by_database(items: Iterable[Item]) -> Iterator[Item]:
     for key, code, plain, deadline_ms in items:
         if code == DATABASE:
             number = key
-        else:
+        elif code != ALIAS:  # it has no value to compare
             yield (number, key) if number else key, code, plain, deadline_ms
 
 

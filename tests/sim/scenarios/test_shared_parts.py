@@ -1,0 +1,120 @@
+"""A snapshot that falls between a handler and its full check does not make a node differ."""
+
+import pytest
+
+from pyraft_fast import raft
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.codes import ALIAS, freeze
+from tests.sim.cluster import Cluster
+from tests.support.thresholds import using
+
+LOW = {"record_length_max": 8, "plain_list_max": 20, "long_list_min": 20, "list_block_elements": 4}
+FILL = """
+data["seats"] = {number: {"marks": []} for number in range(14)}
+data["rows"] = [[number] for number in range(14)]
+data["pairs"] = {(number, "a"): (number, ([],)) for number in range(14)}
+data["own"] = {"name": "ann", "photo": "\\udcff" * 5000}
+node.call("rpush", "queue", *range(60))
+"""
+# Each case shares a part, and later changes it in one of its places.
+CASES = {
+    "dict": ('data["seats"][7] = data["seats"][5]', 'data["seats"][5]["paid"] = True'),
+    "list": ('data["rows"][7:10] = [[0]] * 3', 'data["rows"][8].append(1)'),
+    "two keys": ('data["rows"][7] = data["seats"][5]["marks"]', 'data["rows"][7].append(1)'),
+    "whole value": (
+        'data["seats"][7] = data["own"]',
+        'node.call("hset", "own", "name", type(data["seats"][7]["photo"]).__name__)',
+    ),
+    "field deadlines": (
+        'node.call("hexpire", "own", 900, "fields", 1, "name"); data["seats"][7] = data["own"]',
+        'node.call("hset", "own", "age", 7)',
+    ),
+    "tuples": (
+        'data["pairs"][7, "a"] = data["pairs"][9, "a"] = (0, (data["rows"][5],))',
+        'data["rows"][5].append(1)',
+    ),
+    "long list": (
+        'data["queue"][25] = data["queue"][35] = [0]',
+        'data["queue"][25].append(1)',
+    ),
+}
+
+
+@raft.callers_database
+def write(node, words):
+    exec(words[1], {"node": node, "data": node.data})
+
+
+def prepare(node):
+    node.worker.handler["write"] = [write, "we", 1, 1]
+
+
+@pytest.fixture
+def cluster():
+    with using(LOW), Cluster(prepare=prepare) as cluster:
+        cluster.run_until(lambda: not cluster.client().send("write", "pass").error)
+        yield cluster
+
+
+def restart_from_snapshot(cluster, node):
+    cluster.client(node).call("incr", "restarts")
+    cluster.client(node).call("save")
+    cluster.kill(node)
+    cluster.wait_ready(cluster.start(node))
+
+
+def has_aliases(node):
+    return any(code == ALIAS for _, code, _, _ in node.host.store.dump_items())
+
+
+def values_of(node, database):
+    data = node.host.store.databases.enter(database).data
+    return {key: freeze(data.get_unpacked(key)) for key in data}
+
+
+@pytest.mark.parametrize(("case", "database"), [*((case, 0) for case in CASES), ("dict", 3)])
+def test_a_restarted_node_has_the_same_data(cluster, case, database):
+    share, change = CASES[case]
+    leader, follower = cluster.leader(), cluster.follower()
+    checks = leader.host.store.databases.full_checks
+    checks.cost = 10**9  # postpones the full check
+    client = cluster.client(leader)
+    client.call("select", database)
+    client.call("write", FILL)
+    client.call("write", share)
+
+    for _ in range(2):  # the second snapshot comes from a process that has run no handler
+        restart_from_snapshot(cluster, follower)
+    client.call("write", change)
+    cluster.client(follower).call("get", "current")
+    assert values_of(follower, database) == values_of(leader, database)
+
+    checks.cost = 0
+    cluster.run_until(lambda: not any(map(has_aliases, cluster.nodes)))
+    assert values_of(follower, database) == values_of(leader, database)
+
+
+def test_parts_are_separated_after_all_nodes_have_restarted(cluster):
+    cluster.leader().host.store.databases.full_checks.cost = 10**9
+    cluster.client().call("write", FILL)
+    cluster.client().call("write", CASES["dict"][0])
+    for node in cluster.nodes:
+        cluster.client(node).call("get", "current")
+        cluster.client(node).call("save")
+        assert has_aliases(node)
+    for node in cluster.nodes:
+        cluster.kill(node)
+    for node in cluster.nodes:
+        cluster.start(node)
+    cluster.wait_ready()
+    cluster.run_until(lambda: not any(map(has_aliases, cluster.nodes)))
+
+
+def test_the_previous_release_gets_no_item_that_it_cannot_read(cluster, monkeypatch):
+    leader = cluster.leader()
+    cluster.client(leader).call("write", FILL)
+    cluster.client(leader).call("write", CASES["dict"][0])
+    assert has_aliases(leader)
+    with monkeypatch.context() as patch:
+        patch.setattr(leader.host.store, "level", rules.SAVED_ALIASES - 1)
+        assert not has_aliases(leader)
