@@ -68,6 +68,7 @@ class Configuration:
 
     file: str
     values: dict[str, Any] = field(default_factory=dict)
+    overridden: dict[str, Any] = field(default_factory=dict)  # its values that flags replace
     warnings: list[str] = field(default_factory=list)
     lines: dict[str, Directive] = field(default_factory=dict)  # where each value comes from
     others: list[Directive] = field(default_factory=list)  # those that only Redis has
@@ -114,7 +115,7 @@ def read_configuration(
         del values["fsync"]
         found.others.append(found.lines["fsync"])
 
-    _drop_overridden(values, flags)
+    found.overridden = _take_overridden(values, flags)
     values.setdefault("protected", True)
     _choose_address(found, flags)
     _warn_of_ignored(found)
@@ -154,13 +155,12 @@ def _wants_peer_tls(directives: list[Directive]) -> bool:
     return any(_read(line, "tls_cluster", folder="") for line in last_lines.values())
 
 
-def _drop_overridden(values: dict[str, Any], flags: Mapping[str, Any]) -> None:
+def _take_overridden(values: dict[str, Any], flags: Mapping[str, Any]) -> dict[str, Any]:
     overridden = set(flags)
     for pair in PAIRS:
         if not overridden.isdisjoint(pair):
             overridden.update(pair)
-    for name in overridden:
-        values.pop(name, None)
+    return {name: values.pop(name) for name in overridden if name in values}
 
 
 def _choose_volume(found: Configuration, default: str) -> str:
@@ -328,11 +328,12 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     Raises ConfigError if the node expects peers, since they could not know the secret. That
     includes a node whose member list names only itself so far (`alone_in_list`).
     """
-    values = found.values
+    # A flag that gives another password does not make the file's restriction any weaker.
+    values = found.values | found.overridden
     has_login = values.get("password") or values.get("password_file") or values.get("acl_file")
     has_login = has_login or has_user_lines(settings)
     # If TLS is on the node's own port, clients have no way in without it.
-    has_tls = values.get("tls_port") == settings.port
+    has_tls = values.get("tls_port") and settings.tls_port == settings.port
     relies_on_protected_mode = settings.protected and not is_loopback(settings.bind_host)
     restricts_clients = has_login or has_tls or relies_on_protected_mode
     if settings.has_peer_auth or settings.accept_unproven or not restricts_clients:

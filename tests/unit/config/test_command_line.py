@@ -408,3 +408,15 @@ def test_status_finds_the_cluster_through_a_removed_node_beside_an_empty_one(mon
     monkeypatch.setattr(status, "ask", ask)
     monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
     assert status.fetch(named)["leader"] == "3"
+
+
+@pytest.mark.parametrize("flag", ["--requirepass", "--requirepass-file"])
+def test_a_flag_that_overrides_the_files_password_keeps_the_peer_port_closed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flag: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    Path("other").write_text("other")
+    Path("redis.conf").write_text("protected-mode no\nrequirepass sesame\n")
+    settings = raft.make_default_node(argv=["--config", "redis.conf", flag, "other"]).settings
+    assert settings.password == "other" and settings.has_peer_auth
