@@ -16,7 +16,10 @@ from typing import Final, NamedTuple
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
 from pyraft_fast._config.address import Address, parse_address
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import ConfigError
+
+logger = get_logger(__name__)
 
 DEFAULT_PORT: Final = 6379  # the default in URLs, as in other Redis clients
 TLS_OPTIONS: Final = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
@@ -44,7 +47,7 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
 
     `tls` is a CA certificate file or an SSL context. A user, password, database or TLS option in
     one URL applies to all members. If URLs disagree, the last one wins. TLS is used if `tls` is
-    given or any URL says `rediss`. Otherwise the TLS options are ignored.
+    given or any URL says `rediss`. Otherwise the TLS options are ignored, with a warning.
     """
     texts = NEXT_URL.split(members) if isinstance(members, str) else members
     listed = [member for text in texts for member in _split(text)]
@@ -62,6 +65,11 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
         found = _with_url(found, url)
         has_tls |= url.scheme == "rediss"
         files |= dict(parse_qsl(url.query))
+    if files and not has_tls:
+        logger.warning(
+            "the connection is not encrypted, because redis:// ignores %s; write rediss:// for TLS",
+            ", ".join(files),
+        )
     return found._replace(context=_context(tls, files)) if has_tls else found
 
 

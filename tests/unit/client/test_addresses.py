@@ -53,3 +53,10 @@ def test_errors_quote_no_part_of_a_password(text: str) -> None:
     with pytest.raises(ConfigError) as caught:
         read_members(text, None)
     assert "open" not in str(caught.value) and "sesame" not in str(caught.value)
+
+
+def test_tls_options_without_tls_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
+    read_members("redis://:sesame@a:5010", None)
+    assert not caplog.text
+    assert read_members("redis://:sesame@a:5010?ssl_ca_certs=ca.crt", None).context is None
+    assert "not encrypted" in caplog.text and "sesame" not in caplog.text
