@@ -204,11 +204,17 @@ class TrackingTable(Requester):
                 readers[client.connection.id] = None
                 self._size += len(key) + TRACKED_BYTES
 
+        # The oldest key may be one of these. If its invalidation came before this read's reply, the
+        # client would cache that reply for good. So keys are evicted only at the end of the turn.
+        if self._is_too_large() and not self.needs_flush:
+            self.wake(self._front.proposer.senders_to_flush)
+            self._front.flush_soon()
+
+    def _is_too_large(self) -> bool:
         # `memory.bytes_max` is `maxmemory-clients`, or 0. That limit is usually enforced by
         # disconnecting a client, but its keys would stay here. So we invalidate the oldest keys.
         bytes_max = min(self._front.memory.bytes_max or TRACKED_BYTES_MAX, TRACKED_BYTES_MAX)
-        while self._size > bytes_max:
-            self._invalidate_readers(next(iter(self._readers)), by_command=False)
+        return self._size > bytes_max
 
     def changed(self, keys: Sequence[Hashable] | None, by_command: bool = True) -> None:
         """Invalidate `keys`, or everything if it is None. `by_command` is False for expiry."""
@@ -231,7 +237,10 @@ class TrackingTable(Requester):
                 self.wake(self._front.proposer.senders_to_flush)
 
     def proceed(self) -> None:
-        """Broadcast the changes of this turn, in one message for each prefix, as Redis does."""
+        """Evict surplus keys, and broadcast this turn's changes in one message for each prefix."""
+        while self._is_too_large():
+            self._invalidate_readers(next(iter(self._readers)), by_command=False)
+
         changed, self._changed = self._changed, {}
         for prefix, clients in self._broadcast.items():
             found = [key for key in changed if not prefix or str(key).startswith(prefix)]

@@ -245,3 +245,17 @@ def test_without_such_clients_handlers_run_as_they_are(tmp_path: Path) -> None:
             assert not is_plain()
             assert re.search(r" flags=t .* redir=0 ", client.ask("CLIENT LIST"))
         eventually(is_plain)
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_a_key_that_its_own_read_evicts_does_not_stay_cached(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, in_transaction: bool
+) -> None:
+    monkeypatch.setattr(tracking, "TRACKED_BYTES_MAX", 3 * (tracking.TRACKED_BYTES + 1))
+    with running(tmp_path) as node, Keeper(node.engine.port) as first:
+        first.read(["a", "b", "c"], together=False)
+        with Keeper(node.engine.port) as second:
+            second.read(["a"], in_transaction)
+            first.ask("SET a new")
+            second.take()
+            assert "a" not in second.kept
