@@ -53,6 +53,7 @@ from pyraft_fast._commands.targets import database_of
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import Keyspace
 from pyraft_fast._native._raw_text import decode_raw, has_raw
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection import connections_of
 from pyraft_fast._server.clients.parked import ParkedReply
@@ -65,6 +66,8 @@ from pyraft_fast.protocol._answers import RawReply
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
     from pyraft_fast._server.clients.front import Front
+
+logger = get_logger(__name__)
 
 Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 # A key's waiters, oldest first. Consumers of the same elements share a queue (`Wait.share`).
@@ -208,7 +211,7 @@ class Waits:
         self._front = front
         # Waiters by database and key. Stores check here whether a changed key matters.
         self._queues: dict[int, dict[Any, Queues]] = {}
-        self.put_back_elsewhere: Callable[[Any, int], None] | None = None  # in another group
+        self.put_back_elsewhere: Callable[[Any, int], Future] | None = None  # in another group
         self.waiters: dict[Waiter, None] = {}
         self._paused: WeakSet[Waiter] = WeakSet()  # only their callers' futures keep them
         self._new: deque[Waiter] = deque()  # their first attempt is yet to start
@@ -409,8 +412,8 @@ class Waits:
         """Write an element back. We have the only copy, so retry after an error in SURELY_NOT.
 
         UNCERTAIN is not retried, because that could add the element twice. Any other error except
-        MOVED, such as WRONGTYPE, drops it. `write_last` skips the gate, so the first try is made
-        even while the node stops.
+        MOVED, such as WRONGTYPE, drops it with a warning. `write_last` skips the gate, so the first
+        try is made even while the node stops.
         """
         call = Call(words, target, Future(words))
         call.future.add_serving_callback(lambda done: self._was_put_back(words, target, done.value))
@@ -418,9 +421,12 @@ class Waits:
 
     def _was_put_back(self, words: Words, target: int, value: object) -> None:
         if isinstance(value, Moved) and self.put_back_elsewhere is not None:
-            self.put_back_elsewhere(words, target)
+            forwarded = self.put_back_elsewhere(words, target)
+            forwarded.add_serving_callback(lambda done: _warn_if_lost(words, done.value))
         elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
             self.loop.call_later(RETRY_SECONDS, self._put_back, words, target)
+        else:
+            _warn_if_lost(words, value)
 
     def park(self, waiter: Waiter, wait: Wait) -> None:
         """Queue a waiter under its keys, after its command has found nothing."""
@@ -539,6 +545,16 @@ class Waits:
     def all_touched(self) -> None:
         """Check every waiter after a snapshot has replaced the data."""
         self.touched({database: list(queues) for database, queues in self._queues.items()})
+
+
+def _warn_if_lost(words: Words, result: object) -> None:
+    """Report a write that has failed to put an element back. The element itself may be secret."""
+    if isinstance(result, BaseException):
+        logger.warning(
+            "an element may be lost: its caller has left, and %.200r did not put it back: %s",
+            list(words[:2]),
+            result,
+        )
 
 
 def _group_of(wait: Wait) -> tuple[Any] | None:

@@ -17,6 +17,7 @@ from pyraft_fast._native._entry import packb
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast.errors import SURELY_NOT, RaftException
+from pyraft_fast.future import Future
 
 BATCH_BYTES: Final = 256 * KIB
 MESSAGE_BYTES: Final = 128  # charged for each message besides its text
@@ -94,10 +95,10 @@ class Forwarder:
                 return True
         return False
 
-    def put_back(self, words: Words, target: int) -> None:
+    def put_back(self, words: Words, target: int) -> Future:
         """Return an element whose client has left, although its slot has moved since the pop."""
         self._writes += 1
-        self._replica.spawn(self._write(words, target))
+        return self._replica.spawn(self._write(words, target))
 
     async def _write(self, words: Words, target: int) -> None:
         router = self._replica.router

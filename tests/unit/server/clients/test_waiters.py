@@ -119,3 +119,18 @@ def test_a_caller_that_gives_up_takes_nothing(tmp_path: Path) -> None:
         assert not service(node).waits.waiters
         node.request_async("RPUSH", "queue", "x").get(60)
         assert list(node.data["queue"]) == ["x"]
+
+
+def test_an_element_that_cannot_be_put_back_is_reported(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.ask("SELECT 3")
+        with node.client() as waiter:
+            begin_to_take(node, waiter)
+        eventually(lambda: not service(node).waits.waiters)
+        client.send("SET queue text")
+        eventually(lambda: len(node.log.kept) == 2)
+        node.in_loop(lambda: take(node))
+        eventually(lambda: "may be lost" in caplog.text)
+        assert "'queue'" in caplog.text
