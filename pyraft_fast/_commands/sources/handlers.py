@@ -48,6 +48,14 @@ def source_of(handler: Callable[..., object], declarations: object) -> HandlerSo
     underlying = next(iter(unwrapped(handler)), handler)
     names = names_of(package(getattr(underlying, "__module__", None)))
 
+    source = _source_in(names, layers, declarations)
+    if names.with_alias is names:
+        return source
+    # Logs hold the checksums of level 9, so only the others may take `Node` for a `RaftNode`.
+    return _source_in(names.with_alias, layers, declarations)._replace(checksum=source.checksum)
+
+
+def _source_in(names: Names, layers: list[Any], declarations: object) -> HandlerSource:
     functions = [layer for layer in layers if type(layer) is FunctionType]
     # The innermost function comes first. Its source includes its decorators, so their wrappers
     # usually count already when their turn comes.

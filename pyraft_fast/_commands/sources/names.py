@@ -40,6 +40,8 @@ from pyraft_fast._commands.sources.modules import (
 FILES_MAX: Final = 2_000  # `files_checksum` ignores any further files
 NODE_MAKERS: Final = ("RaftNode", "make_default_node")
 NODE_CLASS: Final = re.compile(r"class \w+\([^)]*RaftNode")  # the header of a subclass
+NODE_ALIAS: Final = "pyraft_fast.Node"  # another name of `RaftNode`
+ALIAS_IMPORT: Final = re.compile(r"pyraft_fast(\.| import (\([^)]*|.*)| as (?s:.*)\.)\bNode\b")
 # The meaning of an expression. A str is the full name of something in a library.
 Target: TypeAlias = Variable | SourceModule | str
 
@@ -49,13 +51,22 @@ class Names:
 
     `home` is the top-level package of the handler. It belongs to the program even if it is
     installed in site-packages, where all other packages are libraries.
+
+    `knows_alias` makes NODE_ALIAS count as a `RaftNode`. The fingerprints of level 9 lack that.
     """
 
-    def __init__(self, home: str) -> None:
+    def __init__(self, home: str, knows_alias: bool = False) -> None:
         self._home = home
+        self._knows_alias = knows_alias
         self._modules: dict[str, SourceModule | None] = {}
         self._resolved: dict[ast.AST, list[Target]] = {}
         self._uses: dict[tuple[Variable, str], list[Place]] = {}
+
+    @cached_property
+    def with_alias(self) -> Names:
+        """Names that know NODE_ALIAS, or these if the program does not import it."""
+        is_used = any(ALIAS_IMPORT.search(module.text) for module in self.imported)
+        return Names(self._home, knows_alias=True) if is_used else self
 
     def module(self, name: str) -> SourceModule | None:
         """A module of the program, or None for any other."""
@@ -228,6 +239,8 @@ class Names:
     def makes_node(self, module: SourceModule, node: ast.AST) -> bool:
         """Whether a call of this class or function gives a `RaftNode`."""
         bases = self.lineage(module, node)
+        if self._knows_alias and NODE_ALIAS in bases:
+            return True
         return any(isinstance(base, str) and base.endswith(NODE_MAKERS) for base in bases)
 
     def is_node(self, variable: Variable) -> bool:
@@ -251,7 +264,8 @@ class Names:
         """Yield the statements that give the `RaftNode` an attribute of this name."""
         assignment = re.compile(rf"\.{name}\s*=[^=]")  # `.fee =`, but not `.fee ==`
         for module in self._node_makers:
-            may_be_in_subclass = name in module.text and NODE_CLASS.search(module.text)
+            may_have_subclass = self._knows_alias or NODE_CLASS.search(module.text)
+            may_be_in_subclass = may_have_subclass and name in module.text
             if not (may_be_in_subclass or assignment.search(module.text)):
                 continue
 
@@ -273,7 +287,8 @@ class Names:
     @cached_property
     def _node_makers(self) -> list[SourceModule]:
         """The imported modules whose text mentions a way to make a `RaftNode`."""
-        return [one for one in self.imported if any(name in one.text for name in NODE_MAKERS)]
+        makers = (*NODE_MAKERS, "Node") if self._knows_alias else NODE_MAKERS
+        return [one for one in self.imported if any(name in one.text for name in makers)]
 
 
 def names_of(home: str) -> Names:

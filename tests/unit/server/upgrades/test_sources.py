@@ -252,3 +252,14 @@ def test_different_expressions_have_different_words():
     ]
     texts += ["{**a, b: c}", "{b: a, **c}", "a[1:]", "a[:1]"]
     assert len({(*spell(ast.parse(f"x = {text}")),) for text in texts}) == len(texts)
+
+
+@pytest.mark.parametrize(
+    "top", ["class Mine(Node):\n fee = 100", "def main():\n n = Node('777')\n n.fee = 100"]
+)
+def test_a_member_of_the_node_counts_under_its_short_class_name(handler_version_of, top):
+    program = [handler(f"from pyraft_fast import Node\n{top}", "return node.fee")]
+    before, after = handler_version_of(program), handler_version_of(program, "100", "200")
+    assert not before.is_same(after)
+    assert before.is_same(handler_version_of(program, "777", "888"))
+    assert before.source == after.source, "level 9 keeps the fingerprints of its release"
