@@ -48,7 +48,7 @@ from pyraft_fast._node.context_manager import NodeContextManager
 from pyraft_fast._node.peer import Peer
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.protected_mode import refuse_stranger
-from pyraft_fast._server.process.restore import import_snapshot, locate
+from pyraft_fast._server.process.restore import import_if_free, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import (
@@ -503,7 +503,11 @@ class RaftNode(NodeContextManager):
         if self.engine.running or self.engine.remote is not None:
             raise StartError("load() must be called before start()")
         self._loaded = locate(filename, self.settings)
-        self.settings.load = import_snapshot(self._loaded, self.settings)
+        fingerprint = import_if_free(self._loaded, self.settings)
+        self._is_load_postponed = fingerprint is None
+        if fingerprint is None:
+            return True
+        self.settings.load = fingerprint
         if not self.settings.load:
             self.log_warn(
                 f"this node has files in {self.settings.folder} and continues with them; "

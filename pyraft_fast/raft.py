@@ -44,6 +44,7 @@ from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.process.log_output import file_handler, handler_for
 from pyraft_fast._server.sharding.interface import is_launched, launch_groups
 from pyraft_fast._storage import names
+from pyraft_fast._storage.lock import locked_if_free
 from pyraft_fast._storage.manifest import forget_log
 from pyraft_fast._version import VERSION
 from pyraft_fast.common import (
@@ -500,7 +501,9 @@ def node_of(
     if args.load:
         node.load(args.load)
         if node.settings.load and _is_own_snapshot(args.load, node.settings):
-            forget_log(node.settings.folder, node.settings.nid)
+            with locked_if_free(node.settings.folder, node.settings.nid) as is_locked:
+                if is_locked:
+                    forget_log(node.settings.folder, node.settings.nid)
     return node
 
 

@@ -51,11 +51,12 @@ from pyraft_fast._server.process.at_exit import stop_with_program
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.exits import Exit, has_log_handler, omit_traceback, print_error
 from pyraft_fast._server.process.first_data import keep_first_data
+from pyraft_fast._server.process.restore import import_snapshot
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
 from pyraft_fast._server.process.web_server import end_master
 from pyraft_fast._server.tasks.services import Services
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
-from pyraft_fast.errors import NoAnswer, RaftException, StartError
+from pyraft_fast.errors import NoAnswer, RaftException, StartError, StorageError
 from pyraft_fast.machines._feed.feed import Feed
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.worker.worker import Worker
@@ -124,6 +125,7 @@ class Lifecycle(DataView):
     data_lock: threading.RLock
     settings: Settings
     _loaded = ""  # the file that `load` has read
+    _is_load_postponed = False  # the folder was locked then, so the start must import that file
     _feed: Feed  # publishes changes to machines
     _sender: ProgramSender  # sends the calls that may need several attempts
     _supervisor: TaskSupervisor  # runs the leader tasks
@@ -305,13 +307,26 @@ class Lifecycle(DataView):
             run.is_in_use = True
             run.exit_watcher = stop_with_program(self.nid, self._stopped, self.shutdown)
 
+    def _write_first_snapshot(self) -> None:
+        """Store a new cluster's backup or initial values, if it has any. Raises StartError."""
+        lock = self.engine.take_lock()
+        try:
+            if self._is_load_postponed:
+                self.settings.load = import_snapshot(self._loaded, self.settings)
+                self._is_load_postponed = False
+            keep_first_data(self, self._loaded)
+        except StorageError as error:
+            raise StartError(str(error)) from None
+        finally:
+            os.close(lock)
+
     def _serve(self) -> None:
         """Run the node in this process."""
         # The program may have put initial values into `node.data`, the store. Its `version` is 0
         # until a log entry is applied. If the cluster is new, save the values as its first
         # snapshot, because the engine rebuilds the store from the node's files.
         if self.engine.uses_folder and not self.store.version:
-            keep_first_data(self, self._loaded)
+            self._write_first_snapshot()
         self.store.clear()
 
         try:

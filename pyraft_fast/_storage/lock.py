@@ -11,6 +11,7 @@ import errno
 import fcntl
 import os
 import time
+from collections.abc import Iterator
 from typing import Final
 
 from pyraft_fast._storage.names import NodeFile, nids
@@ -66,6 +67,18 @@ def lock_folder(
     if not traceless:
         record_holder(fd)
     return fd
+
+
+@contextlib.contextmanager
+def locked_if_free(folder: str, nid: str) -> Iterator[bool]:
+    """Hold the lock within the block if it can be had at once, and yield whether it could."""
+    with contextlib.ExitStack() as stack:
+        try:
+            stack.callback(os.close, lock_folder(folder, nid, 0.0))
+            is_locked = True
+        except StartError:
+            is_locked = False
+        yield is_locked
 
 
 def record_holder(fd: int) -> None:

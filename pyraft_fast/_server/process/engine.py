@@ -409,12 +409,17 @@ class Engine:
             self.stop(0.5)
             raise StartError(str(error)) from None
 
+    def take_lock(self) -> int:
+        """Make and lock the folder, and return a descriptor to close. Raises StartError."""
+        settings = self.settings
+        startup.make_folder(settings.folder)
+        return self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
+
     def _acquire_resources(self) -> None:
         """Lock and prepare the folder, and bind the ports. `_undo_start` cleans up on failure."""
         settings, users = self.settings, self._host.store.databases.users
         restrict(users, settings, Catalogue(self._host.worker_map[0].table))  # loads ACL users
-        startup.make_folder(settings.folder)
-        self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
+        self._lock_fd = self.take_lock()
         startup.clean_folder(settings.folder, settings.nid)
 
         # Pick up a backup that `pyraft-fast restore` has left, and adjust its machines' counters
