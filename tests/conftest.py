@@ -19,6 +19,7 @@ from hypothesis import settings
 from ext.building.modules import read_modules
 from tests import IS_COMPILED, ROOT
 from tests.support.samples import IS_LONG
+from tests.support.temporary_folders import TemporaryFolders
 
 # Test properties for the final summary. With several workers, only reports reach the main process.
 REWRITTEN: Final = "rewritten"  # the name of a transcript
@@ -52,6 +53,10 @@ if (
     and threading.current_thread() is threading.main_thread()
 ):
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(TemporaryFolders())
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
