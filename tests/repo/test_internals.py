@@ -77,6 +77,7 @@ INTERNALS = {
             "_borrow.pyx": "a loop over a machine's dict needs constant memory",
             "_keyspace.pyx": "values that the program does not hold are packed, and not copied",
             "_records.pyx": "a read hands unshared objects to its caller without encoding them",
+            "_snapshot.pyx": "the search for aliases remembers only containers that may be shared",
             "_watch.pyx": "a query compares only the values that its command still holds",
         },
     ),
