@@ -69,6 +69,10 @@ VERSION_AGREED = 2  # includes an agreement, which release 0.1 cannot read
 VERSION_LEVEL_6 = 3  # the same layout, but release 0.5 would misread the data
 VERSION_LEVEL_7 = 4  # likewise for release 0.6
 VERSION_SEEDED = 5  # includes a seed, which release 0.8 would ignore
+# From level 10 on, the version is the level. A release that opened a snapshot of a later level
+# would run new writes by its own rules, and they would give other results in a replay.
+VERSIONS_BY_LEVEL = range(10, 11)
+VERSIONS_KNOWN = (*range(VERSION, VERSION_SEEDED + 1), *VERSIONS_BY_LEVEL)
 
 _SYNC_BYTES = 1 << 20
 
@@ -82,8 +86,7 @@ class Meta(NamedTuple):
     keys        the number of items that the writer announced
     digests     the divergence guard's running sums; empty in older files or without the guard
     agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
-    is_level_6  the data follow the rules of level 6 or higher
-    is_level_7  likewise
+    level       chooses the file's version; older files give a lower bound, so ask `agreement`
     seed        of the commands' random numbers; b"" if the cluster has none yet
     """
 
@@ -96,8 +99,7 @@ class Meta(NamedTuple):
     keys: int
     digests: tuple[int, ...] = ()
     agreement: bytes = b""
-    is_level_6: bool = False
-    is_level_7: bool = False
+    level: int = 0
     seed: bytes = b""
 
 
@@ -249,8 +251,9 @@ def _encode_meta(meta: Meta) -> bytes:
         [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
     ]
     values = meta._asdict() | {"magic": MAGIC, "version": _version_of(meta), "sessions": sessions}
-    for name in ("agreement", "is_level_6", "is_level_7", "seed"):  # older versions lack these
-        if not values[name]:
+    values |= {"is_level_6": meta.level >= 6, "is_level_7": meta.level >= 7}  # for release 0.9
+    for name in ("agreement", "level", "is_level_6", "is_level_7", "seed"):
+        if not values[name]:  # older versions lack these
             del values[name]
     try:
         return packb(values)
@@ -260,11 +263,13 @@ def _encode_meta(meta: Meta) -> bytes:
 
 def _version_of(meta: Meta) -> int:
     """The oldest version whose readers understand the data."""
+    if meta.level >= VERSIONS_BY_LEVEL.start:
+        return meta.level
     if meta.seed:
         return VERSION_SEEDED
-    if meta.is_level_7:
+    if meta.level >= 7:
         return VERSION_LEVEL_7
-    if meta.is_level_6:
+    if meta.level >= 6:
         return VERSION_LEVEL_6
     return VERSION_AGREED if meta.agreement else VERSION
 
@@ -575,10 +580,11 @@ def _decode_meta(path: str, record: bytes) -> Meta:
         values: Any = unpackb(record[HEADER_SIZE:])
         if values["magic"] != MAGIC:
             raise StorageError("it is not a snapshot of this program")
-        if values["version"] not in range(VERSION, VERSION_SEEDED + 1):
+        if values["version"] not in VERSIONS_KNOWN:
             raise NewerFile(f"its format {values['version']} is not known to this program")
         sessions = {incarnation: (start, batch) for incarnation, start, batch in values["sessions"]}
-        values = {**Meta._field_defaults, **values, "sessions": sessions}
+        level_min = max((level for level in (6, 7) if values.get(f"is_level_{level}")), default=0)
+        values = {**Meta._field_defaults, "level": level_min, **values, "sessions": sessions}
         return convert([values[name] for name in Meta._fields], Meta, "a field")
     except NewerFile as error:
         raise too_new(path, error) from error

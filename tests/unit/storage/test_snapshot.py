@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._base.limits import NESTING_MAX, SNAPSHOT_CHUNK_BYTES
+from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._native._entry import KIND_END, SNAPSHOT_ITEM_BYTES_MAX, Batch, packb, seal
@@ -301,6 +302,19 @@ def test_a_snapshot_of_a_newer_program_is_no_damage(monkeypatch):
             read(path, disk)
     with pytest.raises(NewerFile):
         snapshot.newest_valid(FOLDER, NID, disk)
+
+
+def test_only_a_release_that_knows_its_level_opens_a_snapshot(monkeypatch):
+    disk = FakeDisk()
+    older, newest = (snapshot.snapshot_path(FOLDER, NID, 1, index) for index in (1, 2))
+    snapshot.write_snapshot(older, meta(1)._replace(level=9, seed=b"s"), [], disk)
+    snapshot.write_snapshot(newest, meta(2)._replace(level=LEVEL, seed=b"s"), [], disk)
+    assert snapshot.read_meta(newest, disk).level == LEVEL
+
+    monkeypatch.setattr(snapshot, "VERSIONS_KNOWN", range(1, 6))  # as in release 0.9
+    assert snapshot.read_meta(older, disk).level == 9
+    with pytest.raises(NewerFile):
+        snapshot.read_meta(newest, disk)
 
 
 def test_the_index_decides_which_is_newest_not_the_clock():
