@@ -61,7 +61,8 @@ All of this runs in the serving process, one command at a time, except that call
 arguments and decode their answers.
 
 Nodes with different releases of pyraft-fast must store the same bytes, so some behaviour depends on
-the cluster's agreement *level*. The code here compares no levels. It asks its `MachineRules`
-(`_state.rules`), which are chosen when the level changes. Only `_machines` imports `_legacy`, which
-has the rules of earlier levels.
+the cluster's agreement *level*: a replicated number for the formats and rules that all members have
+agreed to use. The code here compares no levels. It asks its `MachineRules` (`_state.rules`), which
+are chosen when the level changes. Only `_machines` imports `_legacy`, which has the rules of
+earlier levels.
 """

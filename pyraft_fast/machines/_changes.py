@@ -263,9 +263,10 @@ class Changes(Generic[M]):
                 yield RETRY_SECONDS
             return None
 
-        # The read is done, so `get(0)` returns or raises at once. `values` has the decoded state
-        # only while the machine's version is not stored yet. Otherwise another thread decodes the
-        # copy, since that may take long.
+        # The read is done, so `get(0)` returns or raises at once. The copy is usually still
+        # encoded, and another thread decodes it, since that may take long. But if the machine's
+        # version is not stored yet, the read may have migrated the state for its own use. It has
+        # then put the decoded result into `values`.
         whole: StateCopy = read.get(0)
         state = whole.values
         if state is None:

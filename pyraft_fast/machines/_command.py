@@ -31,7 +31,8 @@ from pyraft_fast.machines._preparation import Preparation, refuse_newer_paramete
 from pyraft_fast.machines._versions.call_types import write_checksum
 from pyraft_fast.machines._versions.lineage import Lineage
 
-# Values in an entry of the handler table.
+# An entry of the handler table is [handler, flags, fewest arguments, most arguments]. Among the
+# flags, "r" marks a read, "w" a write, and "e" a command that gets an entry in the log.
 LOGGED_WRITE: Final = "we"
 READ: Final = "r"
 NO_LIMIT: Final = 0
@@ -51,6 +52,8 @@ class MachineCommand:
             if name in release.methods
         }
         self.newest = self._methods[max(self._methods)]
+        # All versions share one entry in the handler table. So if any of them is a write, the
+        # command is registered as one, even while a version in which it is a read is in charge.
         self._is_write = any(method.is_write for method in self._methods.values())
         self.runs = {
             version: make_run(lineage, lineage.releases[version], method, executor)
@@ -76,8 +79,10 @@ class MachineCommand:
 
     def spec(self) -> list[Any]:
         """Return the command's entry for the handler table, in pyraft's layout."""
-        # The table has room for one handler. The earlier ones are attached to it, so that the
-        # server can take the hooks of the version in charge.
+        # The table has room for one handler, the newest. A write's earlier handlers are attached to
+        # it, so that the server can take the hooks of the version in charge. A read needs only one,
+        # since each of its handlers asks the switch. A class that states no version is version 1,
+        # and so has no earlier ones.
         handlers = {version: self._handler(version) for version in self._methods}
         newest_version = max(handlers)
         handler = handlers.pop(newest_version)
@@ -153,6 +158,7 @@ class MachineCommand:
         lowest at which nodes could run this class, which is 5 if it has timers, for example.
         """
         method = self._methods[version]
+        # `legacy` describes the class with the codecs of release 0.8, which serve levels below 9.
         shape = self._lineage.releases[version].legacy.shape
         mark(
             handler,
@@ -169,6 +175,10 @@ class MachineCommand:
         outcomes. Its result is final if it changes nothing, and otherwise the leader runs the write
         again, with new random numbers. So a raffle with a chance of 1 in 50 would have to be won
         twice, which happens once in 2,500 calls.
+
+        With those options, the author says that the write may block, or that most of its calls
+        change nothing, so a dry run often saves a log entry. In return, `@write` requires that
+        chance does not decide whether such a write changes anything.
         """
         run = self._switch.find(words)
         method = self._methods[self._lineage.active]
@@ -185,7 +195,8 @@ class MachineCommand:
         except CommandError:
             return NotImplemented
 
-        # `with_words` keeps the call's source and trace. If the guard suspects the call of having
+        # `with_words` carries over where the call has come from, and its tracing context. The
+        # executor's `guard` runs it under a time limit. If the guard suspects the call of having
         # brought down a node, it returns NotImplemented without trying it.
         answer = self._executor.guard.dry_run(run.dry_run, with_words(words, logged))
 

@@ -43,7 +43,8 @@ These words recur:
   which another release of the program has written, and which we must keep.
 - A class has a *version*. During a rolling upgrade, the `earlier` class stays *in charge* and runs
   the commands, until a migration has converted the state. `since=1` promises that a command has
-  meant the same from version 1 on, so that calls may cross those versions.
+  meant the same from version 1 on, so that calls may cross those versions. A class
+  that states no version has a `machine_version` of 0, and counts as version 1.
 - A *converter* is a function with `@converts`, which turns one field's old values into new ones.
 - A *hint* is an annotation, and a *constraint* is a condition in one, such as `Gt(0)`. A form's
   `keep` encodes a value for the state, and its `plain` turns an argument into *plain data*: lists,

@@ -65,6 +65,9 @@ def describe_command(
     answer = reader.answer_form()
 
     version = machine_class.machine_version or 1
+    # `since` promises that callers of the versions from there to ours can be served. That does not
+    # hold for a version that an inherited command has bypassed, or that numbers its enums
+    # differently. Both kinds end up in the method's `skipped`.
     since = declared_since(machine_class, attribute, command)
     if type(since) is not int or not 1 <= since <= version:
         raise ConfigError(f"{name}: since must be a version from 1 to {version}, not {since!r}")
@@ -131,6 +134,7 @@ class _SignatureReader:
         where = f"{self._name}: {name}"
         hint = self._bare[name]
         annotated = self._bound(self._annotated[name])
+        # The form also keeps `hint` as it is written, with its type variables, as its `declared`.
         form = ValueType(
             self._bound(hint), where, hint, annotated, is_argument=True, scope=self._scope
         )

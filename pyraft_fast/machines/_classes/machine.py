@@ -372,8 +372,9 @@ class Machine:
         nothing = self.__waiting(seconds, otherwise, line)
 
         # If a bare `except` swallowed the wait, half a write would be stored. So we note it, and it
-        # is raised again when the method returns. In a call through `other`, the note concerns only
-        # that call. Its savepoint undoes it, so the calling machine may catch the wait and go on.
+        # is raised again when a write returns (see `enforces_waits` for earlier levels). In a call
+        # through `other`, the note concerns only that call. Its savepoint undoes it, so the calling
+        # machine may catch the wait and go on.
         if self._work.savepoint is None:
             self._work.pending_exception = nothing
         else:

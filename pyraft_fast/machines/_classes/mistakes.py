@@ -22,7 +22,11 @@ logger = get_logger(__name__)
 
 
 def check_unannotated(machine_class: type[Machine], annotated_names: set[str]) -> None:
-    """Refuse class attributes that look like state and would differ from node to node."""
+    """Report class attributes that look like state and would differ from node to node.
+
+    A list, dict, set or bytearray raises ConfigError. A deque or a mutable record only gets a
+    warning, as does a command that another decorator hides. Base classes are not searched.
+    """
     class_name = machine_class.__name__
     for name, value in vars(machine_class).items():
         is_exempt = name in annotated_names or name.startswith("__")
@@ -76,6 +80,7 @@ def warn_of_missing_version(machine_class: type[Machine]) -> None:
     """Warn if a subclass of a versioned machine states no version, since none is inherited."""
     if machine_class.machine_version:
         return
+    # Such a subclass counts as version 1, so only a parent with a higher version is a problem.
     for parent in machine_class.__mro__[1:]:
         attributes = vars(parent)
         if (

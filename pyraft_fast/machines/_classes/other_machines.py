@@ -67,6 +67,8 @@ class EarlierMachine:
                 own[name] = vars(other)[name]
 
     def __getattr__(self, name: str, value: Any = None) -> NoReturn:
+        # The refusal is a TryAgain. `uncatchable` makes it fail the command even if the program
+        # catches it, except in an old log.
         raise self._transaction.uncatchable(self._refusal)
 
     # The unused parameter `value` lets the same function refuse assignments.
@@ -91,8 +93,11 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
         # The arguments may be objects of the caller's state, which the call may change.
         savepoint.save_contents([*bound.arguments.values()])
         answer = method.function(machine, *bound.args, **bound.kwargs)
+        # A write that has caught the exception of its own `wait` has done only half its work, so we
+        # raise that again. A read is undone anyway. `enforces_waits` is false if the outermost
+        # command is a read, or below level 10 unless the leader runs it ahead of the log.
         if savepoint.wait is not None and method.is_write and transaction.enforces_waits():
-            raise savepoint.wait  # the method has swallowed it, and has done only half its work
+            raise savepoint.wait
 
         # A read must store nothing. Undo its changes, and copy its answer, so that the caller
         # cannot change the state through that either.

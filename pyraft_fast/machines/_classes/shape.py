@@ -119,7 +119,9 @@ class Shape(NamedTuple):
         return self.known_codes[method.name]
 
     def code(self, method: Method) -> int:
-        """Return a checksum of a command's code and the state's types, or 0 without source.
+        """Return a checksum of a command's code and the state's types.
+
+        It is 0 if neither the command nor any class in the state has its source available.
 
         Old logs contain these checksums, so the formula must not change.
         """

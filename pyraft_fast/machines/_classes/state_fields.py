@@ -45,7 +45,7 @@ logger = get_logger(__name__)
 
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
 NO_DEFAULT: Final = inspect.Parameter.empty  # a field has no default, not even None
-# The field with the state's version, in a machine that states one.
+# The hidden single value that holds the state's version, in a machine that states one.
 VERSION: Final = "@version"
 
 

@@ -45,7 +45,8 @@ class TimerCalls:
         self.parse(command, words)  # a mistake shows now, and not when the timer is due
 
         # The running write may pass on a record that it has fetched with unknown fields. The object
-        # does not hold those, but the transaction has saved them, and adds them to the data.
+        # does not hold those, but the transaction has saved them, and `restore` adds them to the
+        # data. Its first argument would name a stored item in warnings, and we have none.
         transaction = self._transaction
         if transaction.has_unknown:
             bound = method.signature.bind(*args, **kwargs)
@@ -89,8 +90,8 @@ class TimerCalls:
     def converted(self, timer: Timer) -> Timer:
         """Check a timer that a migration's converter returns, and make its arguments plain data.
 
-        Raises CommandError if its write would refuse or misread them. An empty list of arguments
-        is not converted here.
+        Raises CommandError if its write would refuse or misread them. A timer without arguments
+        passes unchecked, so if its write needs some, it fails only when it is due.
         """
         # Without the write, we have no types to check against. The node warns of such timers.
         if timer.command not in self.writes:

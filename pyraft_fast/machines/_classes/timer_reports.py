@@ -45,7 +45,11 @@ def count_timers(table: TimerTable) -> dict[str, Any]:
 
 
 def list_timers(table: TimerTable, which: str) -> dict[str, Any]:
-    """A page of timers: the FAILING ones, the HELD ones, or those that follow a cursor."""
+    """List timers. `which` is "FAILING", "HELD", or a cursor into all timers by their time.
+
+    FAILING gives only its first page. HELD gives every key with a hold of its own, since the number
+    of holds is limited. Neither returns a cursor.
+    """
     cursor = None
     if which.upper() == "HELD":
         keys = _held_keys(table)

@@ -239,6 +239,7 @@ class TimerTable(StoredDict):
 
         This must never raise, since every node calls it for stored timers, outside any write.
         """
+        # `encode_item` does not check a write that every node runs, so `due` may lack a time zone.
         due = timer.due if timer.due.tzinfo else timer.due.replace(tzinfo=timezone.utc)
         try:
             return due + self._correction(timer.clock)
@@ -249,7 +250,8 @@ class TimerTable(StoredDict):
 
     def name_of(self, key: Any) -> str:
         """Return a key's text. A set is sorted, since its order differs between processes."""
-        # A timer from release 0.5 may still be stored under the unsorted text.
+        # Release 0.5 stored a set under its unsorted `str`. If such a timer exists, we keep that
+        # text, so that the program can still cancel or replace it.
         if isinstance(key, set | frozenset) and not self.has(str(key)):
             return f"{{{', '.join(sorted(map(repr, key)))}}}"
         return str(key)

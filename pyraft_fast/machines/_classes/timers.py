@@ -29,8 +29,11 @@ else:
 class Timer:
     """A waiting call. If it has raised, `error` says what, and `due` is its next attempt.
 
-    `clock` is empty if it follows the calendar. Otherwise it names the setting of the clock that
-    `due` refers to, and the timer keeps its delay when that clock is corrected.
+    A timer that was set with `at` has an empty `clock`, and runs when the cluster's time of day
+    reaches `due`. One that was set with `after`, or that waits for a retry, keeps its delay even
+    if somebody sets the hosts' clocks. For that, `clock` records the offset between the time of day
+    and the cluster's steady clock, in milliseconds. If the clocks are then put forward by an hour,
+    the timer runs an hour after `due`.
     """
 
     command: str
@@ -42,23 +45,29 @@ class Timer:
 
 
 class Timers(Mapping[Any, Timer], Generic[M]):
-    """Calls of a machine's writes that run later, once each: `timers: Timers`.
+    """Calls of a machine's writes that run later: `timers: Timers`.
 
         self.timers.after(900, key=id).release(id)
 
-    A timer replaces an earlier one with the same key. Keys are compared as text. As a mapping, it
-    has the waiting timers by key. Write `Timers["Shop"]` to have their calls type-checked.
+    Each call takes effect once. If it raises, it is undone and tried again later.
+
+    A timer replaces an earlier one with the same key. Keys are compared as text, and a timer that
+    is set without a key gets a unique one. The field is a mapping of the waiting timers by key.
+    Write `Timers["Shop"]` to have their calls type-checked.
     """
 
     __slots__ = ()
 
     @abstractmethod
     def after(self, seconds: float | timedelta, *, key: Any = None) -> M:
-        """The machine's writes, one of which is to run after this long."""
+        """Return a proxy. Call a write on it to schedule that write after this delay."""
 
     @abstractmethod
     def at(self, time: datetime, *, key: Any = None) -> M:
-        """The machine's writes, one of which is to run at this time, or at once if it is past."""
+        """Return a proxy. Call a write on it to schedule that write for this time.
+
+        The time needs a time zone. If it is past, the timer is due at once.
+        """
 
     @abstractmethod
     def cancel(self, key: Any) -> bool:

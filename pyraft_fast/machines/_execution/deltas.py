@@ -37,7 +37,7 @@ def _removes_all(overlay: Overlay, change: StoreChange) -> bool:
     if overlay.count() > len(change.removed):
         return False
     overlay.note_full_scan()  # the result now holds only until any item expires
-    return all(map(change.removed.__contains__, overlay.names(False)))
+    return all(map(change.removed.__contains__, overlay.names(False)))  # False: oldest first
 
 
 def _with_patches(overlay: Overlay, items: dict[str, Stored]) -> dict[str, Stored]:
@@ -67,6 +67,7 @@ def _moved_names(overlay: Overlay, change: StoreChange) -> list[str]:
             if change.items.get(name) is not None:
                 moved.append(name)
 
+    # `is_timed` covers the deadlines of uncommitted calls, and `stored_deadlines` has the others.
     may_have_deadlines = overlay.is_timed or overlay.stored_deadlines
     if may_have_deadlines:
         # An expired item may still be in the store. Setting it creates a new item, which must not

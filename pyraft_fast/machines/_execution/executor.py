@@ -195,6 +195,8 @@ class MachineExecutor(Executor):
 
         if type(answer) is Wait:
             return wait_result(answer)
+        # The switch's answer has the converted items, and is meant for `finish_switch`, not for a
+        # client. A small answer is None or an int of 64 bits, which can always be sent.
         if find is not None and not is_small(answer):
             _check_sendable(name, answer)
 

@@ -37,5 +37,7 @@ class MissingDefaultCheck:
         if not self.finds(words):
             return
         arguments = zip(chain(self.forms, repeat(self.more)), words[1:], strict=False)
-        if rules.refuses_missing_defaults(arguments):  # always, except at some levels of old logs
+        # This is always true from level 7 on. Below, nodes refuse the call only if the factory's
+        # results vary, as those of `uuid4` do, and we must decide as they do.
+        if rules.refuses_missing_defaults(arguments):
             raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")

@@ -207,7 +207,9 @@ class CommandRun:
 
         # The method may have caught the exception that was to make it wait or try again, so the
         # transaction keeps that in `pending_exception`. We raise a TryAgain again in any command,
-        # since even a read could have taken an unreadable item for a missing one.
+        # since even a read could have taken an unreadable item for a missing one. A wait is raised
+        # again only in a write, half of which would otherwise be stored. Below level 10,
+        # `enforces_waits` limits that to computed writes.
         pending = self.transaction.pending_exception
         if pending is not None and (type(pending) is TryAgain or self.transaction.enforces_waits()):
             raise pending
@@ -315,7 +317,7 @@ class CommandRun:
             if not self._grant_loop(error):
                 raise
         finally:
-            transaction.is_open = False
+            transaction.is_open = False  # in case `end` fails, as in `write`
             transaction.end()
         return self.dry_run(words)  # again, now with the event loop
 

@@ -5,8 +5,8 @@ its own `CommandRun` for a command. The machine's entry in the replicated *catal
 version is active. Each change to that entry stores a new object, so we can cache our choice for as
 long as we find the same object.
 
-A call's `words` are its name and its arguments. A Python caller *pins* the name to its own version,
-as in "orders.add@2".
+A call's `words` are its name and its arguments. A Python caller *pins* the name to the first
+version in which the command has the caller's meaning, as in "orders.add@2".
 """
 
 from __future__ import annotations
@@ -84,11 +84,16 @@ class VersionSwitch:
         active = self._active = self._lineage.active
         self._run = self._runs.get(active)
         self._arguments_min = self._arguments_min_by_version.get(active, 0)
-        # An entry without a version does not decide which one is active, so it cannot be cached.
+        # If the entry has no version, the lineage infers one from the machine's data. Those can
+        # change while the entry stays the same, so we must not cache the choice.
         self._active_entry = entry if self._lineage.entry.version else None
 
     def read(self, words: Words) -> Any:
-        """Run a read under its time limit, and guard a remote caller's against crashes too."""
+        """Run a read under its time limit, and guard a remote caller's against crashes too.
+
+        If a read crashes this node, a remote caller sends it to the next one, which must refuse it.
+        A caller in this process dies with the node, and cannot do that.
+        """
         run = self.find(words)
 
         # A direct read runs in its caller's thread. If a command is open there already, a signal

@@ -215,7 +215,7 @@ class Feed:
         # Place 0 of the next entry comes after all changes so far, so nobody can resume from those.
         self._newest_missing = self._store.version + 1, 0
 
-        self.has_ended = False
+        self.has_ended = False  # a node also calls this when it starts, perhaps after a stop
         if self.listener is not None:
             self.listener.replaced()
         self._wake()
@@ -263,7 +263,7 @@ class Feed:
             # The catalog has no version for this machine yet, so this read has set VERSION itself.
             # At the level of old logs, it may also have run the class's `migrate`. A read's changes
             # are never committed, so a copy of the stores would show the unmigrated state. We
-            # therefore fetch the values through the machine. `before` is None for a field with
+            # therefore fetch the values through the machine, and leave out the fields that have
             # neither a value nor a default.
             names = [name for name in fields.forms if fields.stored_or_default(name) is not None]
             attributes = [field_of(fields, name) for name in names if name != VERSION]
@@ -293,7 +293,11 @@ class Feed:
         self._readers.add(ref(reader, self._readers.discard))
 
     def find(self, since: Position) -> int | None:
-        """The number of the first change after `since`, or None if changes were dropped."""
+        """The number of the first change after `since`, or None if a reader cannot resume there.
+
+        It cannot if later changes were dropped or never buffered, or if the position comes from
+        another cluster.
+        """
         at = since.entry, since.place
         if self._transaction.feed is None or since.cluster != self.cluster():
             return None

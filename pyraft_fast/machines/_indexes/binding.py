@@ -57,9 +57,9 @@ class IndexBinding:
     def fields_for_get(self) -> int:
         """Return the length of the longest tuple for which `Index.get` runs a query.
 
-        A write that every node runs may select from an index by key only once the cluster's level
-        allows that. Until then, such a query raises TypeError, but `get((1, 2))` must give None, as
-        on nodes with an earlier release. Returning 1 makes `get` stop before the query.
+        A write that every node runs may select from an index by key only from level 8 on. Below,
+        such a query raises TypeError, but `get((1, 2))` must give None, as on nodes with an earlier
+        release. Returning 1 makes `get` stop before the query.
         """
         if self.entries.layout.is_by_key and not self.indexer.has_key_ranges():
             return 1
@@ -132,7 +132,7 @@ class IndexBinding:
         at the stored entries, without any uncommitted changes.
         """
         self.indexer.table.note_full_scan()
-        self.indexer.prepare(self.entries)
+        self.indexer.prepare(self.entries)  # finishes the build, and may raise TryAgain
         # The range ends before the entries with a None, which never count as duplicates.
         named = ((entry, name_in(entry)) for entry in self.entries.between(b"", TOP))
         # Without its end, which identifies the item, an entry has only the indexed fields.

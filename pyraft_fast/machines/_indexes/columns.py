@@ -62,8 +62,8 @@ class Column:
                 "such as a number, a string or a date, or a list of these"
             )
 
-        # A foreign class is one that msgspec does not know, such as a type of pydantic. Unless it
-        # is an int, we can sort only its text.
+        # A foreign class is one that msgspec does not know, such as a type of pydantic. Its codec
+        # is a `PseudoScalar`. Unless it is an int, we can sort only its text.
         self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, PseudoScalar)), None)
         is_number = self._foreign is not None and _is_integer(self._foreign)
         self.is_sorted_as_text = self._foreign is not None and not is_number
@@ -93,7 +93,7 @@ class Column:
         self, codec: Codec, at: int, list_depth: int | None
     ) -> Iterator[tuple[Codec, int | None]]:
         """Yield each type to which `path[at:]` may lead, with its `list_depth`."""
-        for member in getattr(codec, "members", [codec]):
+        for member in getattr(codec, "members", [codec]):  # only a union has `members`
             if isinstance(member, ItemsCodec) and list_depth is None:
                 yield from self._leaves(member.item, at, at)
             elif at == len(self.path):

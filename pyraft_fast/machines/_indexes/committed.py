@@ -37,13 +37,17 @@ class CommittedIndexes(DerivedView):
         # Whether ties are sorted by the decoded keys, so that 9 comes before 10, and not by names.
         self.sorts_keys = not table.has_str_keys
         # The length of the keys, if they are tuples of ints. Those are sorted without decoding.
+        # `plain_parts` has the classes in a tuple key if all are int or str, and is otherwise
+        # empty.
         self._int_tuple_length = len(table.plain_parts) if str not in table.plain_parts else 0
 
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
         # The indexed parts that might come out differently if they were decoded again, as with a
         # generated default or a property. Without them we could not find the entries to remove.
         self._saved_parts: dict[str, Any] = {}
-        self._incomplete: set[str] = set()  # the items that lack a generated default
+        # The items that lack a generated default, and so are sorted by a value that this node has
+        # made up. Until the leader has stored it, queries outside the pipeline can get TryAgain.
+        self._incomplete: set[str] = set()
         self._has_warned = False
 
         # The subclass sets these for queries, and we invalidate them.
@@ -100,8 +104,8 @@ class CommittedIndexes(DerivedView):
             if old is new:
                 continue
 
-            # A layer records how it differs from the stored entries, which are about to change.
-            # So it must look at the item again.
+            # A layer shows the changes in flight, as differences from the stored entries, which are
+            # about to change. The names in its `unseen` are worked out again before the next query.
             for layer in self._layers:
                 if name in layer.items:
                     layer.unseen.add(name)
@@ -154,6 +158,8 @@ class CommittedIndexes(DerivedView):
                 self.is_ready = False
             if reader.is_unreadable:
                 self._note_gaps(name, after)
+            # The reader's flags describe its last `read`. `has_retried` means that its first way of
+            # decoding has failed, so that the part comes from a fallback.
             if reader.notes.lacks_generated or reader.has_property or reader.has_retried:
                 self._saved_parts[name] = after
             if reader.property_errors and not self._has_warned:

@@ -154,6 +154,7 @@ def _plain_names(codec: Codec, columns: list[Column]) -> tuple[bytes, ...] | Non
     field may allow other types too, since `stored_fields_key` checks each value. It gives None
     unless that is an unsigned 32-bit int or a short ASCII string, and the item is then decoded.
     """
+    # A record that is stored as an array has no names in its bytes by which to find the fields.
     if not isinstance(codec, RecordCodec) or codec.is_array:
         return None
     names: dict[tuple[str, ...], bytes] = {

@@ -115,7 +115,7 @@ class FieldReader:
                 fields |= codec.lift(decode(stored), self.notes)
             except (Exception, SystemExit):
                 fields[name] = ...
-        return fields or ...
+        return fields or ...  # empty if the values are not records with stored field names
 
     def property_error(self, stored: Any) -> str:
         """Why an indexed property fails for a stored value, or "".
