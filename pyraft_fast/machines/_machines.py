@@ -74,7 +74,8 @@ class Machines:
     """A node's machines. Every node adds them before it starts.
 
     `in_direct_read()` tells whether the running command is a read in its caller's thread.
-    `cluster()` returns the cluster's id, or 0 until that is known.
+    `cluster()` returns the cluster's id, or 0 until that is known. The defaults, `bool` and `int`,
+    serve as functions that return False and 0.
     """
 
     def __init__(
@@ -223,7 +224,11 @@ class Machines:
         ]
 
     def remove_items(self, store_name: str, names: list[str]) -> None:
-        """Remove items of a table as a write would, with or without its class. Raises TryAgain."""
+        """Remove items of a table on this node, even if the program lacks the machine's class.
+
+        The operator's command that removes timers uses this. Like a write, it updates the indexes
+        and the feed, and raises TryAgain while a migration refuses the machine's writes.
+        """
         machine = store_name.partition(".")[0]
         if entry_of(self._transaction.databases, machine).is_frozen:
             raise TryAgain(f"{machine} is read-only while it is migrated")

@@ -38,6 +38,7 @@ class Preparation:
 
         method = self._method = methods[version]
         intakes = [parameter.intake for parameter in method.parameters]
+        # `method.more` is the parameter `*args`, if the write has one.
         self._intake = CallIntake(intakes, method.more.intake if method.more else None)
         # The executor's guard supervises reads, and takes any object with these two attributes.
         self._as_read = SimpleNamespace(name=method.name, read=self._prepare)
@@ -47,6 +48,8 @@ class Preparation:
 
         The function replaces the arguments in the call's words, or raises to refuse it.
         """
+        # Any call may fail a check, or bring an earlier version more than it knows. Otherwise a
+        # call needs work only if it lacks a generated default, or names a time zone.
         if self._intake.has_checks or self._is_earlier:
             return self._prepare_safely
         return self._prepare_if_needed if self._intake.has_intakes else None
@@ -57,7 +60,8 @@ class Preparation:
 
     def _prepare_safely(self, words: list[Any]) -> None:
         # If a validator hangs or crashes, a remote client takes its call to the next node. So such
-        # calls get a time limit, and are refused if they have brought down another node.
+        # calls get a time limit, and are refused if they have brought down another node. A call
+        # from this node's own program needs neither, since its caller would die with the node.
         if source_of(words) is PROGRAM:
             self._prepare(words)
         else:
@@ -68,6 +72,7 @@ class Preparation:
         pin = words[0].partition("@")[2]
         is_from_python = bool(pin)
         if is_from_python:
+            # This raises unless our version of the write means the same as the pinned version.
             check_pin(self._lineage, self._method, self._version, int(pin))
         if self._is_earlier:
             refuse_newer_parameters(self._lineage, self._methods, self._version, words)

@@ -21,8 +21,10 @@ from pyraft_fast.machines._waiting import waiting
 def settled_read(lineage: Lineage, look: Callable[[Any], Any]) -> Callable[[], Any]:
     """Return a function that runs `look(machine)`, which may go straight to the stored items.
 
-    So it raises TryAgain until the newest class is in charge, all converted items are in place, and
-    all generated defaults are stored. The status page, RAFT.STATE and `node.changes` use this.
+    Without a view, `look` would miss the converted values that a migration has not moved into their
+    table yet (`entry.converting`), and would make up missing generated defaults. So the function
+    raises TryAgain until the newest class is in charge, and both are stored. The status page,
+    RAFT.STATE and `node.changes` use this.
     """
 
     def check() -> None:
@@ -53,7 +55,9 @@ def waiting_read(
 
 def _is_newest_usable(lineage: Lineage) -> bool:
     newest = lineage.newest.version
-    # A conflict concerns the class of the stored version, and is void if nothing is stored now.
+    # `conflict` says why this program could not use the stored state when it last examined it. If
+    # the machine has no state now, nothing can be misread. `version`, the stored version, is then
+    # 0, while `active` is the newest.
     has_conflict = lineage.conflict and lineage.version >= newest
     return lineage.active == newest and not has_conflict
 
@@ -65,7 +69,7 @@ def _unusable(lineage: Lineage) -> TryAgain:
 def _as_read(
     lineage: Lineage, look: Callable[[Any], Any], check: Callable[[], None]
 ) -> Callable[[], Any]:
-    """Wrap `look` in a command. A `check` that passes may be skipped until the entry changes."""
+    """Wrap `look` in a command. A passed `check` may be skipped until the catalog changes."""
 
     def admit(name: str) -> bool:
         check()
@@ -74,6 +78,7 @@ def _as_read(
         return lineage.stamp(lineage.newest)
 
     def block_caller(words: Words, nothing: NothingYet) -> Wait:
+        # We pass no executor, which only supervises writes and the reads of remote callers.
         return waiting(lineage, run, None, words, nothing)
 
     run = CommandRun(

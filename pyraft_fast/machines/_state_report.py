@@ -3,6 +3,9 @@
 `RAFT.STATE machine [field [FROM offset | ITEM key]]` shows all fields, one field, a later page of a
 dict, or one item. Fields whose names begin with "@" are our own bookkeeping, and are left out.
 
+`form.inspected` turns a value into plain data, and masks secrets such as a `SecretStr`. A timer's
+arguments have no types, so we mask them all if its write takes a secret.
+
 The command is declared in `_commands.admin.raft_control`, because ACL rules may name it even on a
 node that has no machines.
 """

@@ -26,7 +26,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 V = TypeVar("V")
 Where = Callable[[V], object] | None
-# These two remain because earlier releases offered them.
+# We use neither name. They are here for programs that import them.
 SHARDS: Final = 61
 Order = IndexBinding
 
@@ -72,7 +72,7 @@ class Index(Generic[V]):
     """
 
     _binding: IndexBinding
-    _subscript: tuple[Any, ...] = ()  # the subscript
+    _subscript: tuple[Any, ...] = ()  # ("ann",) in `by_owner["ann"]`
 
     def __init__(self, table: str, *fields: str, unique: bool = False) -> None:
         self.table = table
@@ -193,8 +193,10 @@ class Index(Generic[V]):
         """
         if value is None:
             return None
-        # As a bound, `("ann", None)` would match all of Ann's items, and `()` every item. Earlier
-        # releases allowed that.
+        # As a bound, `("ann", None)` would match all of Ann's items, and `()` every item. Below
+        # level 7, a write that every node runs must get those matches, because other nodes may lack
+        # this check. `fields_for_get` is the number of fields, or 1 for an index by key from which
+        # the level does not let this write select yet.
         if isinstance(value, tuple) and not self._binding.has_old_query_rules:
             fields_left = self._binding.fields_for_get() - len(self._subscript)
             if not 0 < len(value) <= fields_left or any(field is None for field in value):
@@ -241,6 +243,8 @@ class Index(Generic[V]):
 
     def _query(self, low: Any, high: Any) -> Query:
         binding = self._binding
+        # Some types, such as IP addresses, are sorted by their text, in which 10 comes before 9.
+        # `check_range` refuses a range over such a field, or warns about it.
         if binding.has_text_order:
             binding.check_range(low, high, len(self._subscript))
         return Query(binding.indexer, binding.entries, low, high, self._subscript)

@@ -37,6 +37,7 @@ class Indexer(CommittedIndexes):
         index.bit = 1 << (len(self.indexes) % 64)
         super().add(index)
         paths = [(column.path, each.bit) for each in self.indexes for column in each.layout.columns]
+        # A property may read any field, so then all must be watched.
         self.watched_fields = None if self.reader.has_property else _watch_tree(paths)
 
     # For queries
@@ -45,6 +46,8 @@ class Indexer(CommittedIndexes):
         """Finish building the indexes. Raises TryAgain if the command cannot use this one."""
         table = self.table
         self.finish_build()
+        # `is_ready` lets callers skip this method. The base class clears it when it meets a gap, or
+        # an item that lacks a generated default, which it lists in `_incomplete`.
         self.is_ready = not self._incomplete and not any(other.gaps for other in self.indexes)
         if index.gaps and self.has_old_query_rules():
             self._refuse_any_gap(index)
@@ -87,6 +90,8 @@ class Indexer(CommittedIndexes):
         if layer is None or not overlay.is_subscribed(index, layer.unseen):
             layer = index.in_flight = Layer(index.sorted)
             layer.unseen = overlay.subscribe(index)
+            # When it changes an item's stored entries, the base class marks the item as `unseen` in
+            # those of these layers that have it.
             self._layers = [each.in_flight for each in self.indexes if each.in_flight is not None]
 
         # Take the set away while we work. If a time limit interrupts us, `is_subscribed` fails the
@@ -111,9 +116,8 @@ class Indexer(CommittedIndexes):
         try:
             return self.entries_from(index, name, self.reader.indexed_part_of_copy(value))
         except TypeError:
-            if (
-                self.has_old_query_rules()
-            ):  # it must fail as it does on nodes with an earlier release
+            # Other nodes may lack the fallback below, and the write must fail on all alike.
+            if self.has_old_query_rules():
                 raise
         part = self.part_of_stored(name, self.table.form.keep(value))
         return self.entries_from(index, name, part)
@@ -142,9 +146,8 @@ class Indexer(CommittedIndexes):
         """
         table = self.table
         changes = self.table.changes
-        names_by_prefix: dict[
-            bytes, list[str]
-        ] = {}  # the changed items, by the prefixes that they get
+        # The changed items, by the prefixes that they get.
+        names_by_prefix: dict[bytes, list[str]] = {}
         for name, stored in changes.items():
             if stored is not None:
                 # `prepare` also stops a `migrate` if the table has more than `scan_items_max`
@@ -159,7 +162,8 @@ class Indexer(CommittedIndexes):
 
         entries = self.with_in_flight(index)
         for prefix, names in names_by_prefix.items():
-            # Items that were equal before the index existed can still be edited.
+            # Items that were equal before the index existed can still be edited, so we check a
+            # prefix only if it is new for some item. `end_of` gives the rest of an item's entry.
             existing = filter(table.existed_before, names)
             had_prefix = [name for name in existing if prefix + self.end_of(name) in entries]
             if had_prefix == names:

@@ -64,7 +64,7 @@ def all_between(
 
 
 def rest_of(first: bytes, end: bytes, reverse: bool, last: bytes) -> tuple[bytes, bytes]:
-    """The part of a range that follows the entry `last`.
+    """The part of a range that follows the entry `last` in the direction of the scan.
 
     Appending a zero byte gives the smallest string that is greater than `last`.
     """

@@ -153,7 +153,7 @@ class OwnChanges:
         # An attempt may cost as much as the filtering has so far. Doubling the threshold keeps the
         # sum of the failed attempts in proportion too.
         layer.filtered_max = 2 * layer.filtered
-        # This gives None if it would have to look at more items than that.
+        # This gives None if it would have to look at more items than its argument allows.
         names = table.expired_names(layer.filtered // HIDING_COST)
         if names is not None:
             for name in names:

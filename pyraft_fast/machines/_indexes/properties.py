@@ -1,7 +1,11 @@
 """Lets an index sort by a property of a record, such as an order's computed `total`.
 
-A property is the program's code, and every node runs it while it applies the log. So each result is
-checked against the property's return type, and an exception only leaves that item out of the index.
+A property is the program's code, and every node runs it while it applies the log. It must depend on
+the item alone, or the nodes' indexes would differ; we do not check that. A result must fit the
+property's return type, except that None is always accepted.
+
+A failing property must not stop the log, so here it only leaves its item out of the index.
+`Indexer.check` refuses a write that would introduce such a failure.
 """
 
 from __future__ import annotations
@@ -36,12 +40,13 @@ def property_type(cls: Any, name: str) -> ValueType | None:
 def evaluated(value: Any, paths: list[tuple[str, ...]], failures: list[str]) -> Any:
     """Return the fields and properties of a value at these paths, as nested dicts.
 
-    The path ("lines", "total") gives `{"lines": [{"total": 5}, {"total": 7}]}`. An empty path gives
-    the value itself. A property that fails gives `...`, and adds its error to `failures`. An
-    index over that property then leaves the item out.
+    The path ("lines", "total") gives `{"lines": [{"total": 5}, {"total": 7}]}`. If any path is
+    empty, an index needs the value itself, so it is returned whole. A property that fails gives
+    `...`, and adds its error to `failures`. An index over that property then leaves the item out.
     """
     if value is None or value is ... or not all(paths):
         return value
+    # The test is for exact classes, because a NamedTuple is a record.
     if type(value) in (list, tuple, set, frozenset, deque):
         return [evaluated(element, paths, failures) for element in value]
 
@@ -53,7 +58,9 @@ def evaluated(value: Any, paths: list[tuple[str, ...]], failures: list[str]) -> 
 
 
 def _field(record: Any, name: str, failures: list[str]) -> Any:
+    """Return a record's field or property: None if it lacks it, and `...` if the property fails."""
     cls: Any = type(record)
+    # For the declared classes, this call has already succeeded when the index was checked.
     form = property_type(cls, name)
     if form is None:
         return follow(record, (name,))

@@ -48,7 +48,7 @@ FILTERED_ENTRIES_MIN: Final = 16  # taken at a time, after some were filtered ou
 
 
 class Query:
-    """The entries between two bounds. The fields of `subscript` come before theirs."""
+    """The entries whose first fields equal `subscript`, and whose next lie between two bounds."""
 
     def __init__(
         self, indexer: Indexer, index: Entries, low: Any, high: Any, subscript: tuple[Any, ...]
@@ -99,8 +99,8 @@ class Query:
         first = self._prefix_of_bound(subscript, low)
         last = first if high is low else self._prefix_of_bound(subscript, high)
         if first is None or last is None:
-            # At earlier levels, a bound of the wrong type passes if the index is empty and there is
-            # no subscript.
+            # A write that ignores bad bounds accepts the wrong type only if there is no subscript,
+            # and the index is empty apart from entries with a None.
             if (
                 not self._ignores_bad_bounds()
                 or self._includes_none
@@ -169,6 +169,7 @@ class Query:
 
     def _check_key_range(self) -> None:
         """Raise TypeError if this index by key can only be walked as a whole."""
+        # A write that every node runs may select by key only at a level at which all nodes can.
         if not self._indexer.has_key_ranges():
             raise TypeError("an index by key takes no value or range; look the key up in its dict")
         if not self._index.layout.queried:
@@ -196,7 +197,11 @@ class Query:
         )
 
     def _ignores_bad_bounds(self) -> bool:
-        """Whether the running write must ignore an unusable bound, as an earlier release did."""
+        """Whether every node runs this write, below level 8.
+
+        Some nodes may then ignore a bound that they cannot apply. If we raised instead, the write
+        would fail only here, and the states would diverge.
+        """
         transaction = self._table.transaction
         return not transaction.rules.refuses_unusable_bounds and transaction.is_replicated_write()
 

@@ -36,7 +36,8 @@ class AssignedDict:
 
     def __setitem__(self, key: Any, value: Any) -> None:
         # Only the object that is already there keeps its expiry, as after `+=` on a list. So `+= 1`
-        # removes the expiry here, although it would keep it in a stored table.
+        # removes the expiry here, although it would keep it in a stored table. `update` and `|=`
+        # bypass this method, so the items that they replace keep theirs.
         if self.ttls and self.plain.get(key) is not value:
             self.ttls.pop(key, None)
         self.plain[key] = value
@@ -65,6 +66,8 @@ class AssignedDict:
     def _forget_expiries(self, removed_keys: Iterable[Any]) -> None:
         """Keep new items with these keys from inheriting the expiries of the removed ones."""
         transaction = self.table.transaction
+        # Below this rule's level, other nodes may let the new item inherit the expiry. A write that
+        # every node runs must then do so here too.
         if transaction.rules.forgets_removed_expiries or not transaction.is_replicated_write():
             for key in removed_keys:
                 self.ttls.pop(key, None)

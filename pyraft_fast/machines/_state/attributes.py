@@ -8,7 +8,8 @@ would be lost with the next leader. So there are three rules:
 - A write may set no other public attribute. A private one that is no field, or one that a read
   sets, lasts only for that command, as do the caches of the machine's methods.
 - `Shop.orders = {}` and `vars(self).update(...)` bypass our descriptors. We notice that after the
-  command, and put the annotated fields back. The others get a warning.
+  command, and put the annotated fields back. A field without an annotation is not put back, and
+  gets a warning if it was set through the class.
 """
 
 from __future__ import annotations

@@ -84,6 +84,7 @@ class EncodedStore(WriteSet):
         # flight comes from the new version, and needs no conversion.
         if self.conversion is None or stored is None or (overlay and name in overlay.items):
             return stored if self.first_defaults is None else self.with_first_defaults(name, stored)
+        # A converted value was encoded by the new class with all defaults, so it needs none added.
         return self.conversion.current(name, stored)
 
     def committed_value(self, name: str) -> Any:
@@ -146,7 +147,7 @@ class EncodedStore(WriteSet):
         # `stored_value` prefers a converted value in the spare store, which would hide the one
         # written here. So the same entry deletes these names there.
         if self.conversion is not None and changes:
-            spare_name = str(self.conversion.spare.number)
+            spare_name = str(self.conversion.spare.number)  # a named store's `number` is its name
             captured.append(store_change(spare_name, dict.fromkeys(changes), {}, ()))
 
     def clear_for_logged(self, new_items: dict[str, Any]) -> None:
@@ -223,7 +224,7 @@ class EncodedStore(WriteSet):
         self.touched(self.changes)
 
     def touched(self, names: Iterable[str]) -> None:
-        """Wake the callers that wait for these items."""
+        """Wake the callers that wait for one of these items, or for any change to the machine."""
         tracker = self.transaction.tracker
         if not asked(tracker):  # no caller is blocked
             return

@@ -33,6 +33,7 @@ def encode_declared(
 ) -> Any:
     """Encode a value as its type declares it, in the way that the cluster's level requires."""
     checks_constraints = transaction.is_write  # a read stores nothing
+    # Below level 7, `keep_legacy` writes bytes that nodes with release 0.6 can read.
     if transaction.rules.has_exact_values:
         return form.keep(value, before, checks_constraints)
     return form.keep_legacy(value, before, checks_constraints)
@@ -66,6 +67,7 @@ def encode_for_log(view: EncodedStore, form: ValueType, name: str, value: Any, b
         if type(old) is bytes and len(old) < len(stored):
             view.warn_growing(name, value)
 
+    # `is_misread` says that an enum's `_missing_` has stood in for a member that our class lacks.
     if form.has_fallbacks and before is not None and form.is_misread(before):
         return _with_unknown_members(form, stored, _without_dropped(view, form, before))
     return stored
@@ -86,6 +88,8 @@ def _save_unknown_fields_of_replaced(view: EncodedStore, form: ValueType, name: 
         form.fetch(stored, notes)
     except msgspec.ValidationError:  # an item that cannot be read can still be replaced
         return
+    # Once the write has met unknown fields, we also save an item that has none. Otherwise its
+    # replacement could inherit those of an equal record that the write has fetched elsewhere.
     if notes.has_unknown or transaction.has_unknown:
         transaction.track_unknown().fetch((view.store_name, name), form, stored)
 

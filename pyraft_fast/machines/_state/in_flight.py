@@ -73,6 +73,7 @@ class InFlight:
         calls = self._calls
         if not 0 < count <= len(calls):
             return False
+        # The pipeline passes the very objects that `add` was given, so we compare by identity.
         if calls[-1] is not last or calls[len(calls) - count] is not first:
             return False
 
@@ -101,7 +102,9 @@ class InFlight:
 
         The result says whether its calls dealt with any deadline, and when the first item that they
         saw alive expires, or 0. The log entry gets its timestamp only later. If that item has
-        expired by then, all nodes must skip the entry, and the batch runs again.
+        expired by then, all nodes must skip the entry, and the batch runs again. If any deadline
+        was involved, the timestamp also must not precede the time at which the calls ran, or an
+        item that they saw as expired could still be alive.
         """
         self._transaction.overlays = None
         is_timed = False

@@ -6,8 +6,8 @@ A dict finds keys by equality, but a store finds names by their text. Two rules 
 - A new key must come back from its name, since a loop has only the names.
 
 `key_form` is the keys' type. Its `name` and `key` convert in both directions, and `root.fits` tells
-whether a key has exactly the declared classes. `has_exact_values` is False only at early levels,
-where we must treat keys as earlier releases did.
+whether a key has exactly the declared classes. `has_exact_values` is False below level 7. Other
+nodes may then lack the conversions that it enables, so we skip them to arrive at the same names.
 """
 
 from __future__ import annotations
@@ -149,7 +149,8 @@ class KeyedView(StoreView):
 
         Such a key would break every later loop over the table.
         """
-        # We check the round trip only in the write pipeline, where one node decides for all.
+        # We check the round trip only in the write pipeline, which sets `captured`, and where one
+        # node decides for all. Constraints are checked in every write.
         checks_round_trip = not self.key_form.is_simple and self.transaction.captured is not None
         if not (checks_round_trip or self.key_form.has_limits) or self.has(name):
             return

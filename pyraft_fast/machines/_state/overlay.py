@@ -9,7 +9,8 @@ Deadlines
 A write runs before its log entry gets a timestamp. If it runs at 100 ms and sees a lock that
 expires at 103 ms, its result is wrong for an entry stamped 105 ms. So the overlay records the
 earliest deadline on which a batch has relied. The entry carries that limit, and if it comes too
-late, all nodes skip it and the batch runs again.
+late, all nodes skip it and the batch runs again. `is_timed` adds the opposite limit: in an entry
+stamped before 100 ms, an item that the write saw as expired could still be alive.
 
 Subscribers
 -----------

@@ -55,6 +55,7 @@ class ScannableView(KeyedView):
         if self.overlay is not None:
             return self.overlay.names(backwards)
         names: Iterator[str] = reversed(self.data) if backwards else iter(self.data)
+        # `check_ttl` is True for an item that has not expired. It removes nothing.
         return filter(self.store.check_ttl, names) if self.has_expired() else names
 
     def count_stored(self) -> int:

@@ -105,7 +105,9 @@ class StoreView(EncodedStore):
         if self.overlay is not None:  # only a write in the pipeline keeps unknown fields
             if notes.has_unknown or (self.transaction.has_unknown and form.has_records):
                 # Decode it again, now recording which object has which unknown fields. Doing that
-                # the first time would slow down all the writes that meet none.
+                # the first time would slow down all the writes that meet none. Once the write has
+                # met some, records without any are recorded too. They would otherwise pass for new
+                # records, which inherit the unknown fields of an item that they replace.
                 value = self.transaction.track_unknown().fetch(
                     (self.store_name, name), form, stored
                 )
@@ -113,6 +115,7 @@ class StoreView(EncodedStore):
                 # An immutable value is never held, so `track_unknown` can find it only here.
                 self.transaction.fetched.append((form, value))
 
+        # A read of a snapshot file never ends, so it would never release the copies that it held.
         if not form.is_fixed and not self.transaction.is_snapshot:
             self.held[name] = value
             if self.own_changes is not None:
@@ -163,7 +166,11 @@ class StoreView(EncodedStore):
     # Writing
 
     def assign(self, name: str, value: Any) -> None:
-        """Set an item. Raises CommandError if the value cannot be stored."""
+        """Set an item, which loses its deadline.
+
+        A value that cannot be stored raises CommandError: here if its form `is_fixed`, and
+        otherwise in `settle`, since the command may still change it.
+        """
         self.check_write(name)
         form = self.codec_of(name)
         if self.removed and name in self.removed and self.changes.get(name, GONE) is None:

@@ -104,7 +104,8 @@ class StoredDict(ScannableView):
             # The fast path would not drop a pending deadline, or move a removed item to the end.
             self.assign(name, value)
         elif self.is_simple and type(value) is self._unconstrained_class and storable(value):
-            # The fast path is `assign` for a str or number that needs no encoding.
+            # The fast path is `assign` for a str or number that needs no encoding. `storable` rules
+            # out those that msgpack cannot carry, such as an int of more than 64 bits.
             self.check_write(name)
             self.changes[name] = value
             if self.key_order is not None:
@@ -171,7 +172,7 @@ class StoredDict(ScannableView):
         # The command's index queries and its savepoint must be told of each removal.
         if self.own_changes is not None or self.transaction.savepoint is not None:
             return True
-        # A write that every node runs, which has no overlay, always takes the plain way.
+        # Only a write in the pipeline, which has an overlay, removes items in bulk.
         return self.overlay is None
 
     def __iter__(self) -> Iterator[Any]:
@@ -265,7 +266,11 @@ class StoredDict(ScannableView):
         return self.stored_deadline(name)
 
     def _note_read(self, name: str, value: Any, is_get: bool) -> None:
-        """Count a `get` or `setdefault` as a read. Only earlier levels make exceptions."""
+        """Count a `get` or `setdefault` as a read, for `_assign_expiring`.
+
+        At earlier levels, a write that every node runs counts them only for some types of values.
+        `table[key]` counts at every level, so `__getitem__` does not ask the rules.
+        """
         if self.transaction.rules.counts_as_read(self, value, is_get):
             self.read_names.add(name)
 
@@ -310,7 +315,8 @@ class StoredDict(ScannableView):
         if self.is_iterated and not self.has(name):
             self.resizes += 1
 
-        # Strings, numbers and plain tuples of them always come back from their names.
+        # Strings, numbers and plain tuples of them always come back from their names. `_plain_name`
+        # is the name last made from a tuple of ints and strs without constraints.
         if (self.key_form.has_limits or not self.key_form.is_simple) and name != self._plain_name:
             self.check_new_key(name)
 

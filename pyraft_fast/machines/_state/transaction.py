@@ -135,7 +135,7 @@ class MachineTransaction:
 
     @property
     def notes(self) -> object:
-        """An alias of `tracker`, which earlier releases offered."""
+        """An alias of `tracker`, for programs that use this name."""
         return self.tracker
 
     def adopt_decimals(self) -> None:
@@ -267,6 +267,7 @@ class MachineTransaction:
         item that it replaces, but a fetched one does not. So we first register all records that the
         write has fetched so far, none of which had unknown fields.
         """
+        # Without the list `fetched` we cannot do that, so `migrate` must run again with the list.
         if not self.keeps_fetched:
             self.stop_migrate(MetUnknownFields())
         if not self.has_unknown:
@@ -287,7 +288,8 @@ class MachineTransaction:
     def uncatchable(self, error: Exception) -> Exception:
         """Return `error` for raising. A TryAgain will fail the command even if it is caught.
 
-        Otherwise a program's `except` could take an unreadable item for a missing one.
+        Otherwise a program's `except` could take an unreadable item for a missing one. In an old
+        log the error can be caught, since a replayed write must give its original result.
         """
         if type(error) is TryAgain and self.rules.computes_writes:
             self.pending_exception = error
@@ -296,7 +298,9 @@ class MachineTransaction:
     def enforces_waits(self) -> bool:
         """Whether a method that has caught the exception of its own `wait` must wait anyway.
 
-        A write must, or half of its changes would be stored.
+        A write must, or half of its changes would be stored. In the pipeline, one node decides, so
+        this holds at every level. For a write that every node runs, it holds only from the level at
+        which all nodes enforce it.
         """
         return self.captured is not None or (self.is_write and self.rules.undoes_swallowed_waits)
 

@@ -91,6 +91,7 @@ class DerivedView:
 
     def _all_steps(self, missed: set[str]) -> Iterator[None]:
         """Build the view, and then catch up with the items that have changed meanwhile."""
+        # `dict.keys` bypasses the keyspace's own iteration, which would record a use of all keys.
         yield from self._build([*dict.keys(self.table.data)])
         # From now on `update` applies changes at once, so `missed` can only shrink.
         self._missed = None

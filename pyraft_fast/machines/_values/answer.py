@@ -110,6 +110,7 @@ class Answer(AwaitableCall[R_co]):
         try:
             return self._value_type.take(answer)  # type: ignore[no-any-return]
         except msgspec.ValidationError as error:
+            # A write's answer may still be encoded, and the message should show its value.
             if type(answer) is PackedAnswer:
                 answer = unpack_plain(answer.data)
             raise WrongAnswer(

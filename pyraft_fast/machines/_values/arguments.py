@@ -1,8 +1,8 @@
 """Checks and completes a command's arguments once, on the node that has received the call.
 
 Constraints, pydantic's validators and default factories run before the log. A write may be computed
-more than once, and must get the same arguments each time.
-For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has made.
+more than once, and must get the same arguments each time. For example, `SHOP.ADD {"item":"pen"}` is
+logged with the id that this node has made.
 
 A word that was completed in this way is *prepared*: it holds the final value, and is read without
 validators. `ArgumentIntake` prepares the words of one parameter, and `CallIntake` those of a whole
@@ -151,8 +151,8 @@ class ArgumentIntake:
         if self._has_hooks and not is_typed:
             return True
 
-        # A time in a named zone, such as Europe/Paris, must be prepared too. Earlier releases of
-        # pyraft-fast could not read it from an ordinary word in the log.
+        # A time in a named zone, such as Europe/Paris, must be prepared too, because
+        # `ValueType.read` accepts the zone's name only in a prepared word.
         return value_type.lacks_generated(word) or value_type.names_zone(word)
 
 

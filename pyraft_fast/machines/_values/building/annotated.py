@@ -45,6 +45,7 @@ def build_annotated(
     if not builder.context.has_checks:
         return codec
 
+    # Validators run only on arguments. On a stored value, they would take effect at each write.
     builder.has_validators |= builder.is_argument and constraints.has_validator(limits)
     check_with = partial(constraints.check_of, hint, limits, builder.is_argument, default)
     check = check_with(_regex_engine(builder, limits))

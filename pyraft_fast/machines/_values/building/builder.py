@@ -126,6 +126,8 @@ class Builder:
     def resolve(self, hint: Any) -> Resolved:
         """The type that an annotation stands for here."""
         resolved = resolve(hint, self.context.scope)
+        # Release 0.8 does not look up quoted names here, and fills in an alias's arguments in
+        # another way, so it may choose another codec.
         self.differs_at_level_8 |= resolved.was_text or resolved.was_generic_alias
         return resolved
 
@@ -136,7 +138,7 @@ class Builder:
         return codec_class(hint, self.context.place, exact, json_codec)
 
     def rebuilder(self, cls: Any) -> Callable[[dict[str, Any]], Any] | None:
-        """The function that makes a record from its fields."""
+        """The function that makes a record from its fields, or None for a TypedDict."""
         # Release 0.8 runs `__post_init__` on copies of the fields, whereas we run it on the real
         # ones.
         self.differs_at_level_8 |= record_classes.has_hook(cls)
