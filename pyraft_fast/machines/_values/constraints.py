@@ -130,9 +130,9 @@ def _library(marker: Any) -> str:
 def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
     """Yield the markers that we understand, including those inside a pydantic `Field(...)`."""
     for marker in metadata:
-        if type(marker).__name__ == "FieldInfo" or hasattr(
-            marker, "from_annotation"
-        ):  # or a subclass
+        # pydantic may not be installed, so we know its `FieldInfo` by name, and a subclass of that
+        # by an inherited method.
+        if type(marker).__name__ == "FieldInfo" or hasattr(marker, "from_annotation"):
             yield from _flattened(marker.metadata)
         elif _library(marker) in LIBRARIES or hasattr(marker, "__get_pydantic_core_schema__"):
             yield marker

@@ -133,10 +133,10 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
     """
     form, names = table.form, table.in_order(backwards)
 
-    # A transaction holds decoded values only if they can change, so with a fixed type there is
-    # nothing to forget. An opaque value has a foreign class, which we cannot inspect. During a call
-    # through `self.other(...)`, a savepoint refers to every value that it might have to restore, so
-    # none may be forgotten.
+    # A type is *fixed* if its values cannot change in place. A transaction does not hold those, so
+    # there is nothing to forget. An *opaque* type has a mutable foreign class, which we cannot
+    # inspect. While one machine calls another through `self.other(...)`, a savepoint refers to
+    # every value that it might have to restore, so none may be forgotten.
     keeps_all = form.is_fixed or form.traits.is_opaque or table.transaction.savepoint is not None
 
     # A foreign class with a hash may still change in place, unseen by `Loop`. But up to level 9, it
@@ -145,7 +145,8 @@ def _loop(table: ViewedTable, backwards: bool, key_of: Any) -> Iterator[Any]:
         codec = table.value_codec
         keeps_all = keeps_all or codec.is_fixed or codec.traits.has_changing_hashables
 
-    # If stored items lack a generated default, a write must store those that it has seen.
+    # If stored items lack a generated default, a write must store those that it has seen, or the
+    # next decoding would make up other values.
     keeps_all = keeps_all or (table.is_incomplete and table.overlay is not None)
 
     table.is_iterated = True

@@ -184,6 +184,7 @@ class Comparison:
         attribute_names = {field.stored_name: field.name for field in fields}
         attribute_names |= {alias: name for name, alias in models.aliases_of(cls).items()}
         attribute_names |= records.stated_names(cls)
+        # These keys only name the record's class, so nothing is lost with them.
         tags = "@type", getattr(getattr(cls, "__struct_config__", None), "tag_field", None)
 
         for key, item in entries.items():
@@ -196,9 +197,8 @@ class Comparison:
     def _compare_records(self, given: Any, back: Any) -> None:
         """Compare the fields of two records of one class, and collect their other attributes."""
         cls: Any = type(given)
-        # pyraft-fast's attribute_names records are skipped. A `Timer`, for example, does not
-        # declare the types of its call's arguments, so a record among them is meant to come back as
-        # a dict.
+        # pyraft-fast's own records are skipped. A `Timer`, for example, does not declare the types
+        # of its call's arguments, so a record among them is meant to come back as a dict.
         if not self._is_new(given) or cls.__module__.startswith("pyraft_fast."):
             return
 

@@ -16,7 +16,10 @@ from typing import Any
 
 
 def merge_changes(old: Any, read: Any, new: Any) -> Any:
-    """Apply the differences between `read` and `new` to `old`. A list counts as a whole.
+    """Apply the differences between `read` and `new` to `old`.
+
+    Only dicts are merged. A changed list is taken from `new` as a whole, so the fallbacks in it do
+    overwrite the stored members.
 
     Raises TypeError if a changed dict has lost a key when it was read.
     """

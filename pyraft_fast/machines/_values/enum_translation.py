@@ -22,6 +22,8 @@ def translate_member(value: Enum, classes: Iterable[Any]) -> Enum:
     """
     names = type(value).__members__
     enums = [cls for cls in classes if issubclass(cls, Enum)]
+    # The first two tests concern a whole enum, so they take effect at its first member. Only the
+    # last test needs each member.
     for member in [member for cls in enums for member in cls.__members__.values()]:
         cls = type(member)
         if value.name in cls.__members__:

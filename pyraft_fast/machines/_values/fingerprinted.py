@@ -3,9 +3,9 @@
 A fingerprint is a checksum of a command's code and of the classes in the state (`Shape.code`). Old
 logs hold such numbers, and a node that replays one compares them with its own.
 
-They are defined by msgspec's description of a type, which lists other classes than our codecs do:
-it includes enums, for example. This walk must not change, or an unchanged program would look
-edited.
+If msgspec can decode a type, we take the classes from its description, which differs from our
+codecs: it includes enums, for example. Otherwise we take the record classes of our codecs. The
+result must not change, or an unchanged program would look edited.
 """
 
 from __future__ import annotations
@@ -23,7 +23,11 @@ from pyraft_fast.machines._values.value_type import ValueType
 
 @lru_cache(maxsize=1024)
 def decoder_of(value_type: ValueType) -> Any:
-    """msgspec's own decoder for a type, or None if it has none."""
+    """msgspec's own decoder for a type, or None if it has none.
+
+    This module asks only whether there is one. `_legacy` also checks and loads values with it at
+    the earliest levels, so `strict` decides which values those levels accept, and must not change.
+    """
     with contextlib.suppress(TypeError):
         if not value_type.traits.is_unknown_to_msgspec:
             return msgspec.msgpack.Decoder(

@@ -44,6 +44,10 @@ class Foreign(PseudoScalar):
     as by writing a password as asterisks. So a value for the state or for Python code is read back,
     and refused if it differs, unless it is raw input (see `_is_input_for`). Keys and answers to
     Redis clients are not checked.
+
+    The base class sets `is_string` for a class with its own pydantic schema, other than `Json`.
+    Most of those are written as strings, as `HttpUrl` is. `Path` has no such schema, and so lacks
+    the flag.
     """
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:
@@ -266,9 +270,8 @@ class Foreign(PseudoScalar):
         # such as a path, so we first try the text as it is.
         is_json = type(data) is str and data.startswith(("[", "{"))
         if not (is_json and self._is_iterator):  # pydantic would iterate over its characters
-            with contextlib.suppress(
-                Exception
-            ):  # a validator may raise anything for unexpected input
+            # A validator may raise anything for unexpected input.
+            with contextlib.suppress(Exception):
                 return self._adapter.validate_python(data)
         if is_json:
             return validation.run_validator(self._adapter.validate_json, data)

@@ -30,7 +30,9 @@ def listed(iterable: Iterable[Any]) -> list[Any]:
 def drained(value: Any) -> Any:
     """A value with lists in place of its iterators.
 
-    Its containers and records are changed in place, or they would be left with empty iterators.
+    Its dicts, lists, deques and records are changed in place, or they would be left with empty
+    iterators. A tuple is replaced, and sets are not searched. An iterator whose class has its own
+    pydantic schema (`is_custom`) stays, since pydantic writes it as that class.
     """
     cls: Any = type(value)
     if cls in ATOMS:

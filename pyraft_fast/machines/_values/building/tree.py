@@ -2,6 +2,12 @@
 
 `build` first resolves aliases and quoted names, and notices an alias that contains itself. `_build`
 then decides by the outermost type, such as the `list` in `list[Order]`.
+
+The base class, in `builder`, has the `context` of the current annotation, which `within` changes
+for one descent. It also has two ways to leave a type to pydantic if we cannot build its codec.
+`or_foreign` is the usual one, and catches only TypeError. `or_foreign_on_any_error` also catches
+ValueError and NameError. It is for types that release 0.8 passed to pydantic without looking
+inside: a program that ran on 0.8 must still start, even if we now find a mistake in there.
 """
 
 from __future__ import annotations
@@ -53,10 +59,11 @@ class TreeBuilder(Builder):
         # codec, or we would descend forever.
         #
         # There is one exception. If a field is declared as `list["Json"]`, the first type to repeat
-        # is that list, as an alternative of the union. A link there would force the union to store
-        # a name with each value, which release 0.8 does not. So an alternative that is written out,
-        # which `resolve` returns unchanged, is built once more. The link then comes one step
-        # further in.
+        # is that list, as an alternative of the union. A link has no target yet, so the union could
+        # not tell what its data look like, and would use pairs such as ["int", 7]. But release 0.8
+        # has stored a bare 7, which must stay readable after the upgrade. So an alternative that is
+        # written out, which `resolve` returns unchanged, is built once more. The union then sees a
+        # list, and the link stands for that list's elements.
         may_link = resolved.hint is not hint or not self._is_alternative()
         if may_link and (link := self.link_to(resolved)):
             return link
@@ -65,7 +72,7 @@ class TreeBuilder(Builder):
         links: list[Backlink] = []
         enclosing = (*self.context.annotations, OpenAnnotation(resolved, links))
         with self.within(scope=resolved.scope, annotations=enclosing):
-            if resolved.was_text:  # release 0.8 accepts any quoted name
+            if resolved.was_text:  # release 0.8 passes a quoted name to pydantic, unresolved
                 codec = self.or_foreign_on_any_error(hint, partial(self._build, resolved.hint))
             else:
                 codec = self._build(resolved.hint)
@@ -83,7 +90,10 @@ class TreeBuilder(Builder):
         return False
 
     def link_to(self, resolved: Resolved) -> Backlink | None:
-        """A link to the same type further out, if there is one."""
+        """A link to the same type further out, if there is one.
+
+        Its `distance` counts the annotations out to that type. Schemas describe the link by it.
+        """
         for distance, (outer, links) in enumerate(reversed(self.context.annotations), 1):
             if is_same_type(outer, resolved):
                 self.differs_at_level_8 = True
@@ -124,8 +134,9 @@ class TreeBuilder(Builder):
 
     def collection(self, cls: type, item: Codec) -> Codec:
         """The codec of a list, a deque, a set, or a tuple of any length."""
-        # Two cases have checks that release 0.8 lacks. A deque's first element must not look like
-        # its stored `maxlen`, and the elements of a set with `Any` must come back hashable.
+        # Two cases have checks that release 0.8 lacks. A bounded deque is stored as `[{"@maxlen":
+        # 3}, ...]`, so an unbounded one must not begin with such a dict. And the elements of a set
+        # with `Any` must come back hashable.
         if cls is deque:
             self.differs_at_level_8 = True
             return CheckedDeque(item)
@@ -141,16 +152,19 @@ class TreeBuilder(Builder):
         would be mistaken for a point.
         """
         codec = self.build(hint)
-        # A tagged key is always a pair, so it cannot be mistaken. Legacy rules have no such check.
+        # Only a union can mix strings with such keys. In a `Tagged` one, each string is inside a
+        # pair, where it cannot be mistaken.
         if not isinstance(codec.bare, Choice) or isinstance(codec.bare, Tagged):
             return codec
+
+        # Release 0.8 lacks this check. So does 0.6, whose legacy check is therefore `unchecked`.
         self.differs_at_level_8 = True
         return Checked(codec, _check_mixed_key, unchecked)
 
     # Scalars, and the types that pydantic stores or has stored
 
     def build_other(self, hint: Any) -> Codec:
-        """The codec of a scalar, or of a type that release 0.8 took for one."""
+        """The codec of a scalar, of a type with two formats, or else of a foreign type."""
         origin = get_origin(hint) or hint
         if origin in (*ITERABLES, OrderedDict, object):
             return self.or_foreign_on_any_error(
@@ -169,7 +183,11 @@ class TreeBuilder(Builder):
         return Members(hint, self.context.place)
 
     def _container_in_two_formats(self, hint: Any, origin: Any) -> Codec:
-        """The codec of an `Iterable`, a `Generator`, an `OrderedDict` or `object`."""
+        """The codec of an `Iterable`, a `Generator`, an `OrderedDict` or `object`.
+
+        It reads both our `exact` format and pydantic's, which release 0.8 stores.
+        `is_in_two_formats` lets the unions inside have a file as an alternative, as 0.8 does.
+        """
         args = get_args(hint) or (Any, Any)
         exact: Codec
         with self.within(is_in_two_formats=True):
@@ -189,8 +207,9 @@ class TreeBuilder(Builder):
         if standard is None:
             return Foreign(hint, self.context.place)
         codec = Scalar(standard)
-        codec.is_unknown_to_msgspec = True
+        codec.is_unknown_to_msgspec = True  # msgspec knows `standard`, but not the declared class
         # Only arguments go through validators, since a validator need not accept its own result.
+        # `has_checks` is off inside an argument's model, for example, which pydantic checks whole.
         if not (self.is_argument and self.context.has_checks):
             return codec
         self.has_validators = True

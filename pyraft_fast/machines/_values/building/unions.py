@@ -60,7 +60,7 @@ def build_union(builder: Builder, args: tuple[Any, ...]) -> Codec:
     except TypeError:
         union = _tagged(builder, hints, members, names)
 
-    # The union holds its alternatives without their limits, so it checks those itbuilder.
+    # The union holds its alternatives without their limits, so it checks those itself.
     check = constraints.union_check(hints, [_checks(one, is_legacy=False) for one in members])
     legacy = constraints.union_check(hints, [_checks(one, is_legacy=True) for one in members])
     return builder.checked(union, check, legacy)
@@ -80,6 +80,7 @@ def _may_occur(builder: Builder, alternative: Any) -> bool:
 
 def _check_mergeable(builder: Builder, hints: list[Any], members: list[Codec]) -> None:
     """Raise TypeError if a union needs pairs, whatever its alternatives look like."""
+    # A link has no target yet, so we cannot tell whether its data are scalars, arrays or maps.
     if any(isinstance(member.bare, Backlink) for member in members):
         raise TypeError("an alternative is not built yet")
 
@@ -108,9 +109,10 @@ def _tagged(
             name += "+"
         alternatives[name] = member.bare
 
-    # The name of an inner union depends on the version of Python. The state gets the same tag on
-    # all nodes, but arguments and answers keep this Python's, since their reader may run release
-    # 0.8.
+    # An inner union is called "UnionType" before Python 3.14, and "Union" from then on.
+    # `stored_tags` gives the state the same tag on all nodes. Arguments and answers keep this
+    # Python's name (`sent_as`), since their reader may run release 0.8, which does not translate
+    # it.
     tags = builder.stored_tags([*alternatives])
     return builder.tagged_codec(
         dict(zip(tags, alternatives.values(), strict=True)),

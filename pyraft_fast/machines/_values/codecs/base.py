@@ -42,6 +42,8 @@ class Codec:
     def __init__(self) -> None:
         self.bare: Any = self  # the codec inside any `Checked` wrappers
         self.is_mutable = False  # a value itself can be changed in place, whatever it holds
+        # msgspec alone could not decode the declared type from our data, as with a deque or a
+        # model.
         self.is_unknown_to_msgspec = False
 
     def children(self) -> abc.Iterable[Codec]:
@@ -106,7 +108,8 @@ class Checked(Codec):
 
     They apply only if the purpose `has_limits`, so a stored value can still be loaded after the
     program has tightened them. `check` raises or returns the value, which an argument's validator
-    may have replaced. `legacy_check` judges as release 0.6 does.
+    may have replaced. `legacy_check` judges as release 0.6 does, and serves only for lowering
+    and writing.
     """
 
     def __init__(

@@ -142,9 +142,8 @@ class Choice(Codec):
         return self._heads
 
     def fits(self, value: Any) -> bool:
-        if (
-            self.is_unknown_to_msgspec
-        ):  # a subclass such as `Tagged`, whose values always need `lower`
+        # The subclass `Tagged` sets this flag. Its values need `lower` to become pairs.
+        if self.is_unknown_to_msgspec:
             return False
         for codec in self.members:  # noqa: SIM110
             if codec.fits(value):
@@ -155,7 +154,8 @@ class Choice(Codec):
         """Add the tag to a record's data, if it needs one. A struct has added its own already.
 
         `data is value` if the record's codec has passed the object through unchanged, as it may
-        for an instance of a subclass in an answer.
+        for an instance of a subclass in an answer. `value` is None unless it is an instance of one
+        of the union's record classes.
         """
         tag = self.tags.get(codec)
         if tag is None or TAG not in tag or not (data is value or isinstance(data, dict)):

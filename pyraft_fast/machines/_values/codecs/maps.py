@@ -43,8 +43,9 @@ class MapCodec(Codec):
         self._escapes_null = needs_null_escape(self.key)
 
         # Plain `str` and `int` keys are their own data, so no two of them can become one. Only they
-        # take the fast paths. Those paths bypass `lower` and `lift`, which the subclasses for
-        # Counter and defaultdict override, so subclasses are excluded.
+        # take the fast paths, and only without constraints, since `write` skips their codec. Those
+        # paths bypass `lower` and `lift`, which the subclasses for Counter and defaultdict
+        # override, so subclasses are excluded.
         is_regular = type(self) is MapCodec and type(key) is Scalar and self.key.hint in (str, int)
         self._key_class = self.key.hint if is_regular else None
 
@@ -158,7 +159,9 @@ class MapCodec(Codec):
                 items[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
         except ValidationError as error:
             raise prefix_path(error, "[...]") from None
-        # Two stored keys have become equal, so the next write would delete one of their items.
+        # Two stored keys have become equal, so the next write would delete one of their items. That
+        # happens to records that differ only in a field that we lack or do not compare. Scalar keys
+        # have no fields, and are not checked here.
         if self._has_compound_keys and len(items) < len(data) and purpose.is_stored:
             raise ValidationError(f"keys of a dict {MERGED}")
         return items

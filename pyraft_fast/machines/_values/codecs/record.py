@@ -11,6 +11,12 @@ through `lift_argument`, which lets the class's `__post_init__` refuse it.
 
 Throughout, `entries` are a record's data by stored name, `fields` are its values by attribute, and
 `items` are the entries in the order of declaration, with UNSET for an absent one.
+
+`RecordLayout` sets the attributes. `_rebuild` makes an instance without `__init__` where it can,
+and is None for a TypedDict. If it runs a hook, it undoes the hook's edits to the fields. `tag` is
+empty except for a tagged msgspec struct. `stored_names` maps the own name of each renamed field to
+its stored name. `has_more_than_fields` marks a model that `lift_extras` must complete, and
+`takes_any_field` one that allows extras.
 """
 
 from __future__ import annotations
@@ -59,7 +65,10 @@ class RecordCodec(RecordLowering):
         return fields if self._rebuild is None else self._rebuild(fields)
 
     def lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
-        """Return the values of the fields by attribute, with defaults for those that are absent."""
+        """Return the values of the fields by attribute, with defaults for those that are absent.
+
+        This is for subclasses in Python, which cannot call the compiled `_lift_fields`.
+        """
         return self._lift_fields(data, purpose)
 
     def _lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
@@ -145,7 +154,8 @@ class RecordCodec(RecordLowering):
     def read_regular(self, head: bytes, source: Reader, purpose: Purpose) -> Any:
         """Read data that have just the declared fields, in order. Returns None for other data.
 
-        In that case the reader stays where it was. `head` is a result of `head_with`.
+        In that case the reader stays where it was. `head` is the msgpack before the first field:
+        the header of the map or array, and any tag.
         """
         # Only `lift` reports a record to `unknown_fields`, and checks a new value or an argument. A
         # recursive type is left to it too, since nothing here limits the depth of compiled calls.

@@ -121,5 +121,9 @@ class RecordLayout(Codec):
 
 
 def is_required_in(field: records.RecordField, purpose: Purpose) -> bool:
-    """Whether data must have a field. Release 0.6 also requires some `NotRequired` keys."""
+    """Whether data must have a field.
+
+    Release 0.6 overlooks a `NotRequired` in a quoted annotation, and cannot read data without that
+    key. `was_required` includes such keys.
+    """
     return field.is_required or (purpose.is_legacy and field.was_required)

@@ -10,6 +10,10 @@ release may be in the cluster. So it skips `omit` and `check_extras`.
 
 pydantic keeps a model's extras in the attribute EXTRA, and the names of the fields that were passed
 or assigned in FIELDS_SET.
+
+`RecordLayout` sets the attributes. `_class` is the class of the values, which is `dict` for a
+TypedDict. `has_more_than_fields` marks a model that may have extras, private attributes, a hook or
+`use_enum_values`. With `has_custom_output`, the class decides which fields Redis clients see.
 """
 
 from __future__ import annotations
@@ -77,6 +81,8 @@ class RecordLowering(RecordLayout):
             return Codec.lower_other(self, data, purpose)
 
         if purpose.unknown_fields is not None:
+            # This puts back into `data` the fields of other releases that the record was loaded
+            # with.
             purpose.unknown_fields.lowered(self, value, data)
         return tuple(data.values()) if self.is_array else data
 
@@ -96,7 +102,7 @@ class RecordLowering(RecordLayout):
     def _check_whole(self, value: Any, purpose: Purpose) -> None:
         """Refuse a record that would come back changed."""
         if purpose.is_strict:
-            if self.unstorable_reason is not None:
+            if self.unstorable_reason is not None:  # a field could not get a codec
                 raise ValidationError(self.unstorable_reason)
             for check in self.checks:
                 check(value)

@@ -219,7 +219,7 @@ class Scalar(Codec):
             return value
 
         if type(value) is time:
-            times.check_time(value)
+            times.check_time(value)  # refuses a zone whose offset depends on the date
         return value
 
     def _spelled_datetime(self, value: Any, purpose: Purpose) -> Any:
@@ -227,6 +227,8 @@ class Scalar(Codec):
         if value.tzinfo is UTC or not _is_among(datetime, self._classes):
             return value
         if value.tzinfo is not None:
+            # With `has_zones`, this keeps the zone's name, and otherwise at most its offset. A key
+            # is moved to UTC, so that equal instants give equal data.
             return times.lower_datetime(value, purpose)
         if value.fold and purpose.has_folds and type(value) is datetime:
             # `fold` marks the hour that repeats when summer time ends. We record it by writing

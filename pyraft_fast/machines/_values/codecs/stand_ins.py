@@ -48,6 +48,7 @@ class StandIns:
         `has_more_than_fields` is exempt, since it may hold more than its declared fields.
         """
         entries = records.fields_in(value)
+        # The stand-in's fields that none of ours has matched yet. A tag is not a field.
         unused = {*entries} - {*self.tag, TAG}
 
         # A migration may set a new field on an instance of the old class, as in `old.due = 5`.

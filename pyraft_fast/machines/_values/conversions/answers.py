@@ -1,11 +1,14 @@
 """Turns a command's result into an answer, and that back into a value for its caller.
 
-There are four ways. The last three are shortcuts, and `take` accepts the result of each:
+There are four ways. `take` accepts the result of each, and the last three are shortcuts:
 
     reply          plain data, which suit any caller
     pack_reply     the same data as msgpack, a `PackedAnswer`, for a write's result in the log
     encode_reply   the stored format, as `Encoded`, for a read's remote caller with our classes
     copy           new objects, for a caller in this process. `Unshared` marks them as its own
+
+RETURN is the purpose for Python callers. HAND_OVER is its variant that leaves scalars as objects,
+and RECEIVE reads an answer in the stored format. SHOW is for Redis clients.
 """
 
 from __future__ import annotations

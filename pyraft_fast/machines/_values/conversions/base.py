@@ -34,17 +34,17 @@ class BaseConversions:
         self.is_simple = is_simple
 
         # Every call needs these traits, and compiled attributes are faster to read.
-        self.classes = traits.classes
+        self.classes = traits.classes  # of the records inside
         self.has_records = traits.has_records
-        self.has_open_models = traits.has_open_models
+        self.has_open_models = traits.has_open_models  # a model allows undeclared fields
         self.has_limits = traits.has_limits
-        self.has_generated = traits.has_generated
+        self.has_generated = traits.has_generated  # a default comes from a factory, like `uuid4`
         self.has_enums = bool(traits.enums)
-        self.has_fallbacks = traits.has_fallbacks
+        self.has_fallbacks = traits.has_fallbacks  # an enum has its own `_missing_`
         self.has_iterables = traits.has_iterables
-        self.escapes_null = traits.escapes_null
+        self.escapes_null = traits.escapes_null  # the keys None and "null" must be kept apart
         self._has_zones = traits.has_zones
-        self._has_two_formats = traits.has_two_formats
+        self._has_two_formats = traits.has_two_formats  # data may be in pydantic's format or ours
 
         self.readback = ReadBack(place, traits.has_iterables)
         self.unchecked = 0  # values that may still pass before the next one is read back
@@ -60,7 +60,10 @@ class BaseConversions:
     def _read_back(
         self, destination: Destination, value: Any, encoded: Any, before: Any = None
     ) -> None:
-        """Decode a value as its receiver will, and warn if it has changed."""
+        """Decode a value as its receiver will, and warn if it has changed.
+
+        If a write has loaded the value from the state, `before` has the bytes that it loaded.
+        """
         read = getattr(self, DECODING_METHODS[destination])
         self.readback.check(destination, value, read, encoded, before)
 
@@ -79,6 +82,7 @@ class BaseConversions:
 def may_name_zone(encoded: bytes) -> bool:
     """Whether msgpack may hold a time in a named zone, which ends like "[Europe/Paris 0]".
 
-    The search for a single byte is much quicker than the others, and rules out most data.
+    The digit is the time's `fold`, 0 or 1. The search for a single byte is much quicker than the
+    others, and rules out most data.
     """
     return encoded.find(b"]") >= 0 and (encoded.find(b" 0]") >= 0 or encoded.find(b" 1]") >= 0)

@@ -81,7 +81,7 @@ class KeyConversions(AnswerConversions):
         return name
 
     def without_strings(self, json: str) -> str:
-        """Remove the strings from a key's JSON. `_legacy` overrides this."""
+        """Remove the strings from a key's JSON. `_legacy` overrides this to act like 0.9."""
         return JSON_STRING.sub("", json)
 
     def canonical(self, key: Any) -> str:
@@ -90,7 +90,9 @@ class KeyConversions(AnswerConversions):
         Items are stored under `name`, which keeps the program's spelling. A table's `Spellings`
         uses the canonical name to find an item that is stored under another spelling.
         """
-        if self.traits.has_changing_text:  # pydantic writes it, so we cannot normalize it
+        # This marks a foreign type whose text may depend on the version of Python or a library, as
+        # an IPv6 address's does. pydantic writes that text, so we cannot normalize it.
+        if self.traits.has_changing_text:
             return self.name(key)
         if type(key) is int and self.kind is not int:  # 1 must get the name of 1.0 or Decimal(1)
             key = msgspec.convert(key, self.kind)

@@ -80,6 +80,7 @@ class StateConversions(BaseConversions):
             if self._is_sampled():
                 self._read_back(Destination.STATE, given, value)
 
+        # "Half a character" is a lone surrogate in a string.
         if not storable(value):
             raise TypeError("neither a number past 64 bits nor half a character can be stored")
         if self.has_limits:
@@ -126,7 +127,7 @@ class StateConversions(BaseConversions):
         return stored
 
     def fetch(self, stored: Any, purpose: Purpose = ENCODE) -> Any:
-        """The value that was stored, as a new object. `purpose` notes what was missing.
+        """The value that was stored, as a new object. A `noting` purpose learns what it lacked.
 
         Another release may have stored it, as an `int` where this one has `int | None`.
         """

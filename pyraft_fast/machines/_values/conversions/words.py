@@ -54,12 +54,15 @@ class WordConversions(StateConversions):
         data = self.plain(value)
         if self.is_simple or type(data) is not str:
             return data
-        if type(value) is str and not self.traits.takes_text:  # the caller has written the JSON
+        # If no string is a value of this type, as with `list[int]`, the caller has written the JSON
+        # for one. That must not be marked as text.
+        if type(value) is str and not self.traits.takes_text:
             return data
         return self.word_with(data)
 
     def word_with(self, data: Any) -> Any:
         """Return the word for these data. A string that looks like JSON is marked as text."""
+        # `takes_json` holds for all types but scalars, such as `str | list[str]`.
         if type(data) is str and self.traits.takes_json and data[:1] in ("{", "["):
             return VERBATIM + data
         return data
