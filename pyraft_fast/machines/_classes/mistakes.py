@@ -25,18 +25,26 @@ def check_unannotated(machine_class: type[Machine], annotated_names: set[str]) -
     """Report class attributes that look like state and would differ from node to node.
 
     A list, dict, set or bytearray raises ConfigError. A deque or a mutable record only gets a
-    warning, as does a command that another decorator hides. Base classes are not searched.
+    warning, as does a command that another decorator hides. So does any inherited attribute, since
+    released programs with such a base class must keep starting.
     """
     class_name = machine_class.__name__
-    for name, value in vars(machine_class).items():
+    attributes: dict[str, Any] = {}
+    for base in reversed(machine_class.__mro__):
+        if base not in Machine.__mro__:
+            attributes.update(vars(base))
+
+    for name, value in attributes.items():
+        is_container = isinstance(value, list | dict | set | bytearray)
         is_exempt = name in annotated_names or name.startswith("__")
-        if not is_exempt and isinstance(value, list | dict | set | bytearray):
+        if not is_exempt and is_container and name in vars(machine_class):
             raise ConfigError(
                 f"{class_name}.{name} would not be replicated; to make it part of the state, "
                 f"annotate it, as in {name}: {type(value).__name__}[...]; a constant needs ClassVar"
             )
         cls = type(value)
-        if not is_exempt and (cls is deque or (is_record(cls) and not is_frozen(cls))):
+        is_mutable = is_container or cls is deque or (is_record(cls) and not is_frozen(cls))
+        if not is_exempt and is_mutable:
             logger.warning(
                 "changes to %s.%s would be lost: annotate it with its type to make it part of the "
                 "state, or with ClassVar if it is a constant",

@@ -91,6 +91,13 @@ def test_a_machines_mutable_attribute_without_an_annotation_is_reported(value, c
     assert "recent would be lost: annotate it" in caplog.text
 
 
+def test_an_inherited_list_without_an_annotation_is_reported(caplog) -> None:
+    audited = type("Audited", (), {"history": [], "replaced": []})
+    Bench(type("Shop", (audited, machine({})), {"replaced": ()}))
+    assert "history would be lost: annotate it" in caplog.text
+    assert "replaced" not in caplog.text
+
+
 class Account(Struct):
     balance: int
 
