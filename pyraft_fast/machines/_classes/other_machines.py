@@ -14,7 +14,7 @@ from copy import deepcopy
 from functools import partial
 from typing import Any, Final, NoReturn
 
-from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.machine import Machine, with_fresh_defaults
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.savepoints import Savepoint
 from pyraft_fast.machines._classes.shape import shape_of
@@ -33,7 +33,8 @@ class OtherMachine:
     def __init__(self, machine: Machine) -> None:
         vars(self)["_machine"] = machine
         for name, method in shape_of(type(machine)).methods.items():
-            vars(self)[name] = partial(_call, machine, method)
+            function = with_fresh_defaults(method.function)
+            vars(self)[name] = partial(_call, machine, method._replace(function=function))
 
     @property  # type: ignore[misc]
     def __class__(self) -> type[Machine]:  # type: ignore[override]

@@ -385,7 +385,13 @@ def test_a_mutable_default_of_a_parameter_does_not_outlast_a_command() -> None:
         def add_through_self(self, tag: str):
             return self.add(tag)
 
-    with Cluster(Tags) as cluster:
+    class Posts(Machine):
+        @write
+        def tag(self, tag: str):
+            return self.other(Tags).add(tag)
+
+    with Cluster(Tags, Posts) as cluster:
+        assert [cluster[Posts].tag(tag) for tag in "pq"] == [["p", "p"], ["q", "q"]]
         assert [cluster[Tags].add_through_self(tag) for tag in "xy"] == [["x", "x"], ["y", "y"]]
         assert [cluster.command("tags.add", tag) for tag in "ab"] == [["a", "a"], ["b", "b"]]
         assert cluster[Tags].add("c", ["x"]) == ["x", "c", "c"]
