@@ -42,6 +42,15 @@ class AssignedDict:
             self.ttls.pop(key, None)
         self.plain[key] = value
 
+    def update(self, /, *args: Any, **kwargs: Any) -> None:
+        """Like `dict.update`. An item that is replaced loses its expiry, as in an assignment."""
+        if not self.ttls or isinstance(self.plain, Counter):  # a Counter adds to its items
+            self.plain.update(*args, **kwargs)
+            return
+        items = dict(*args, **kwargs)
+        self._forget_expiries(key for key in items if self.plain.get(key) is not items[key])
+        self.plain.update(items)
+
     def __delitem__(self, key: Any) -> None:
         del self.plain[key]
         self._forget_expiries([key])
@@ -100,6 +109,10 @@ def _forward(name: str) -> Callable[..., Any]:
     """Return a method that passes the operator `name` on to the wrapped dict."""
 
     def method(self: AssignedDict, *args: Any) -> Any:
+        if name == "__ior__" and not isinstance(self.plain, Counter):
+            self.update(*map(_unwrapped, args))
+            return self
+
         found = getattr(self.plain, name, lambda *_: NotImplemented)(*map(_unwrapped, args))
         if found is not self.plain:
             return found

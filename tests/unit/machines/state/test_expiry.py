@@ -129,6 +129,14 @@ def test_an_assigned_dict_forgets_the_expiry_of_a_removed_key(remove):
     assert not expires(run)
 
 
+@pytest.mark.parametrize("replace", [operator.ior, lambda table, items: table.update(items)])
+@pytest.mark.parametrize(("key", "is_kept"), [("a", False), ("b", True)])
+def test_an_assigned_dict_forgets_the_expiry_of_a_replaced_item(replace, key, is_kept):
+    run = expiring(0)
+    run(lambda m: refill_and_add_again(m, lambda table: replace(table, {key: 7})))
+    assert expires(run) == is_kept
+
+
 @pytest.mark.parametrize(("level", "is_kept"), [(9, True), (10, False)])
 def test_a_write_that_every_node_runs_forgets_that_expiry_from_level_10_on(level, is_kept):
     run = expiring(0, level=level)
