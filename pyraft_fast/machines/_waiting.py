@@ -35,7 +35,7 @@ def waiting(
     Raises CommandError if the command may not wait.
     """
     transaction = run.transaction
-    # `looks` lists the items that the command has read. It is None without `waits=True`.
+    # `read_set` lists the items that the command has read. It is None without `waits=True`.
     if transaction.read_set is None:
         # `timer_writes` names the hidden writes that run timers. They never have `waits`, so
         # marking the timer's own command would not help.
@@ -60,10 +60,14 @@ def waiting(
 
 
 def _keys_to_await(lineage: Lineage, items_read: Iterable[Any]) -> set[Any]:
-    """Return the keys whose signal makes the server look at a blocked call again."""
+    """Return the keys under which the server files a blocked call, to try it after a change.
+
+    A key stands for one item, for all of a machine's state, or for a machine's active version.
+    """
     keys = set(items_read)
     if len(keys) > thresholds.awaited_items_max:
-        # Wait for any change to the machines that the command has used instead.
+        # Wait instead for any change to the machines that the command has used. Despite its name,
+        # `write_sets` also has the stores that the command has only read.
         keys = {view.machine_key for view in lineage.transaction.write_sets}
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)  # the next version may answer differently
@@ -75,8 +79,9 @@ def _can_finish(
 ) -> bool:
     """Whether a blocked command could finish now."""
     try:
-        # A local read needs no protection against retries: if it crashes the node, its caller dies
-        # too, and cannot send it to the next one.
+        # `executor.guard` limits a call's time, and keeps a call that has crashed one node from
+        # crashing the next. We skip it for a read from this process (PROGRAM): if that crashes the
+        # node, its caller dies too, and cannot send it elsewhere.
         if executor is None or (source_of(words) is PROGRAM and not is_write):
             answer = run.read(words)
         elif is_write:
@@ -85,4 +90,5 @@ def _can_finish(
             answer = executor.guard.run_remote_read(run, words)
     except Exception:  # wake the caller, so that it gets the error
         return True
+    # The dry run of a write that would change something gives NotImplemented, so it counts too.
     return not isinstance(answer, Wait)

@@ -65,6 +65,8 @@ class Limits(Machine):
     """Rate limits and quotas by name. Each length of window counts by itself."""
 
     # The counters are in two tables, because release 0.6 knows only `used`, with one for each name.
+    # The other two fields stay empty until the cluster `is_upgraded` to release 0.7, since a leader
+    # of 0.6 would not keep them up to date.
     used: Table[str, Used]
     further_used: Table[str, Used]  # a name's other counters, under keys such as "3600.0 ann"
     window_lengths: Table[str, list[Window]]  # each name's windows; some may have ended

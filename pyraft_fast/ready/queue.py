@@ -274,7 +274,8 @@ class Queue(Machine):
         # Only a new job makes this method change the state, and only in `done`: the other callers
         # first check for a lease, which a new job lacks. `take` expects every id above `begun` to
         # exist. So if `begun` is 3 and job 6 is about to be removed, we move 4 and 5 to `again`,
-        # and go on after 6. Below UNTAKEN_JOBS, the gap stays, as it does on older nodes.
+        # and go on after 6. Below the level UNTAKEN_JOBS, we must act like older nodes, which leave
+        # the gap, although `take` then raises KeyError when it gets there.
         if id > self.begun and self._work.store.level >= rules.UNTAKEN_JOBS:
             self.again.update(dict.fromkeys(range(self.begun + 1, id), True))
             self.begun = id

@@ -88,7 +88,7 @@ class Schedule(Machine):
     # depend on it, so `check_upgraded` refuses them until then.
     claim_owners: dict[str, str]
     next_starts: dict[str, datetime]  # the new `first` of jobs that were changed while claimed
-    withdrawn_runs: Table[str, bool]  # runs that were cancelled or replaced while claimed
+    withdrawn_runs: Table[str, bool]  # by `_key_of`: runs cancelled or replaced while claimed
 
     @write
     def every(
@@ -317,12 +317,15 @@ class Schedule(Machine):
         """
         level = self._work.store.level
         is_named = not isinstance(run.due.tzinfo, timezone | None)
-        is_naive = run.every is not None and run.due.tzinfo is None  # it counts as local time
+        # A naive time counts as local time. Only a recurring job needs it converted, since `done`
+        # then subtracts it from `self.now`, which has a zone.
+        is_naive = run.every is not None and run.due.tzinfo is None
         if not (is_named or is_naive) or level < rules.ZONED_SCHEDULES:
             return
 
         in_utc = run.due.astimezone(timezone.utc)
-        # At earlier levels, `_is_due_at` would not recognize a time in a skipped or repeated hour.
+        # A time in a skipped or repeated hour is unequal even to its own UTC time. Below the level
+        # KEPT_ZONES, `_is_due_at` compares with `==`, and so might not recognize it.
         is_unrecognizable = level < rules.KEPT_ZONES and in_utc != run.due
         if is_naive or (run.every or 0) % DAY_SECONDS or is_unrecognizable:
             run.due = in_utc
@@ -339,7 +342,8 @@ class Schedule(Machine):
         self.awake.pop(name, None)
         self._leave_slot(name)
         part = self._open_part(slot)
-        # At earlier levels, a job that moves stays listed in its slot, so its part is not recorded.
+        # Below the level VACATED_SLOTS, a job that moves stays listed in its old slot. Nobody needs
+        # to find its part then, so only the slot is recorded.
         self.asleep[name] = part if self._work.store.level >= rules.VACATED_SLOTS else slot
         self.slots[part] = [*self.slots.get(part, []), name]
 

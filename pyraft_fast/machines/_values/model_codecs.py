@@ -21,6 +21,10 @@ A model's instance is recognized by the entry GIVEN in its data, which carries i
 
 To rebuild an instance, we lift its fields with INNER_ARGUMENT, which checks no limits. Then
 `validation.check` runs the validators on a copy of the whole, and raises if they refuse it.
+
+The node that receives a call usually *prepares* such an argument: it runs the validators, and logs
+their result. The command lifts that with CALL, which bypasses `lift_argument`, so the validators do
+not run again.
 """
 
 from __future__ import annotations
@@ -62,15 +66,16 @@ class PydanticCodec(RecordCodec):
         return super().lower_other(value, purpose)
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        # The validators run when the argument first arrives, and only those purposes have
-        # `has_limits`. Any other pass reads it later, or as a part of a record that pydantic checks
-        # as a whole, and treats the class like a plain dataclass.
+        # A dataclass is validated only when the argument first arrives, which `has_limits` shows.
+        # Any other pass reads it later, or as a part of a record that pydantic checks as a whole,
+        # and treats the class like a plain dataclass.
         if not purpose.has_limits:
             return super().lift_argument(data, purpose)
 
-        # A dataclass has no GIVEN. Its data count as an instance if they have every field, or if
-        # they use stored names, which pydantic could not read. A field with `Stored(missing=...)`
-        # may be absent, since the caller's release may not have it yet.
+        # A dataclass has no GIVEN. Its data count as an instance if they have every field, apart
+        # from those with `Stored(missing=...)`, which the caller's release may not have yet. They
+        # also count if a field at any depth is renamed (`takes_stored_names`): a Python caller then
+        # sends the stored names, which pydantic could not read.
         names = {field.stored_name for field, _ in self.fields if field.missing is msgspec.UNSET}
         is_instance = names <= self.by_name(data).keys() or self.takes_stored_names(purpose)
         if purpose.is_text or not is_instance:
@@ -155,8 +160,8 @@ class Model(PydanticCodec):
             )
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
-        # When a write runs, its words are usually prepared (see `arguments`), and lifted with
-        # CALL, which bypasses this method, so the validators do not run again.
+        # Unlike a dataclass, a model is validated even without `has_limits`. That cannot change an
+        # instance, since GIVEN identifies it, and it is checked only on a copy.
         if not (isinstance(data, dict) and GIVEN in data):  # raw input
             return self._validated(data)
         model = self.lift_extras(

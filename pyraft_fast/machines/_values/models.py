@@ -68,7 +68,7 @@ def is_record(cls: Any) -> bool:
 
 
 def is_custom(cls: Any) -> bool:
-    """Whether `cls` is a type without fields that pydantic knows, such as `HttpUrl`."""
+    """Whether `cls` is no model or enum, but supplies its own core schema, as `HttpUrl` does."""
     has_schema = isinstance(cls, type) and hasattr(cls, "__get_pydantic_core_schema__")
     return has_schema and not is_validated(cls) and not issubclass(cls, Enum)
 
@@ -107,7 +107,7 @@ def shared_adapter(hint: Any) -> Any:
 
 @lru_cache(maxsize=256)
 def _shared_adapter(hint: Any, spelling: str) -> Any:
-    """`spelling` is node of the cache's key, since `int | str` equals `str | int`."""
+    """`spelling` is part of the cache's key, since `int | str` equals `str | int`."""
     return adapter(hint)
 
 

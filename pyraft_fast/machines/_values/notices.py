@@ -128,5 +128,8 @@ def warn_unchecked_records(place: Place, declared: str) -> None:
 
 
 def warn_json_key(key: str) -> None:
-    """Report a string key in an argument or answer that looks like the JSON of another key."""
+    """Report a string key in an argument or answer that looks like the JSON of another key.
+
+    Every call is logged. The dict's codec remembers that it has warned.
+    """
     logger.warning("the key %.100r will be read as JSON when it arrives: use only str as keys", key)

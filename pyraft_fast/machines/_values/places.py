@@ -14,7 +14,8 @@ apart:
     pet: Cat | Dog             .pet.name     .pet(Dog).name
     at: Point, a named tuple   .at[0].x      .at.x
 
-With `as_release_0_8`, a function lists the paths as release 0.8 does.
+A schema that release 0.8 has stored lists every path, even beyond PATHS_MAX. `as_release_0_8` gives
+the same paths, so that a class can be compared with such a schema.
 """
 
 from __future__ import annotations
@@ -192,7 +193,8 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
             if not rest:
                 found[f"{path}.{name}"] = is_valid
         for edge in edges_of(codec):
-            # The label of a field lacks its position. An edge into a union is never written.
+            # A program may write a field with its position (`edge.path`) or without (`edge.label`).
+            # It never writes a union's tag, so an edge with an empty path consumes no text.
             texts = {edge.path, edge.label} if edge.path else {""}
             for text in filter(rest.startswith, texts):
                 pending.append((edge.codec, rest[len(text) :], path + edge.path, outer, is_valid))
@@ -206,7 +208,9 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
 def field_paths(root: Codec) -> Counter[str]:
     """Count the fields of all records in a type, by their labels.
 
-    `savepoints` compares these, to tell whether an earlier version knows all fields of an argument.
+    `_classes.other_machines` compares these between two versions of a command, to tell whether the
+    earlier one knows all fields of an argument.
+
     There are no paths inside a type that only pydantic knows, so its classes count as a whole.
     """
     found: Counter[str] = Counter()

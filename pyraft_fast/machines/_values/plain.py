@@ -59,7 +59,7 @@ def replace_scalars(data: Any, cls: type, convert: Callable[[Any], Any]) -> Any:
     """Plain data in which all scalars of one class are converted, in keys too."""
     if type(data) is cls:
         return convert(data)
-    if type(data) is str or type(data) is int:
+    if type(data) is str or type(data) is int:  # a shortcut for the most common scalars
         return data
     if isinstance(data, dict):
         return {
@@ -72,7 +72,10 @@ def replace_scalars(data: Any, cls: type, convert: Callable[[Any], Any]) -> Any:
 
 
 def encode_as_answer(data: Any) -> bytes:
-    """Encode lowered data for an answer, with 1 and 0 for True and False, as on a connection."""
+    """Encode lowered data for an answer, with 1 and 0 for True and False.
+
+    A connection would send True as `+OK`. A Python caller restores booleans from the declared type.
+    """
     return encode(replace_scalars(plain(data), bool, int))
 
 

@@ -23,6 +23,7 @@ class PseudoScalar(Scalar):
         self.cls = cls
         self.place = place
         self.is_optional = is_optional
+        # This turns off the shortcuts that would treat a value as msgspec does, here as a `str`.
         self.is_unknown_to_msgspec = True
 
         # Most classes with their own pydantic schema, like `HttpUrl`, are written as strings, and

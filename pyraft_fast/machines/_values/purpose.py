@@ -46,7 +46,7 @@ class Purpose:
         self.is_returned = "returned" in rules  # to a Python caller, who expects the same value
         self.is_local = "local" in rules  # to a caller in this process, who can share scalars
 
-        self.is_converted = "converted" in rules  # inner values may be data already
+        self.is_converted = "converted" in rules  # a migrated timer's, perhaps lowered already
         # A probe asks whether data lack a generated default, and raises before the factory runs.
         self.is_probe = "probe" in rules
         self.is_legacy = "legacy" in rules  # below level 7: it stores and refuses just as 0.6 does
@@ -107,8 +107,9 @@ CALL: Final = Purpose("call", "zones")
 CALL_WITH_OFFSETS: Final = Purpose("call")
 CONVERTED_CALL: Final = Purpose("call", "zones", "converted")
 
-# Reading the arguments of a Python caller, and of a Redis client, when the command runs. They
-# need no "zones": a word that names one has been prepared by `arguments`, and is lifted with CALL.
+# Reading the arguments of a Python caller, and of a Redis client, when the command runs. They need
+# no "zones". If an argument names a zone, the node that receives it logs its final value as a
+# *prepared* word, and such words are lifted with CALL instead.
 ARGUMENT: Final = Purpose("call", "argument")
 TEXT: Final = Purpose("call", "argument", "text")
 # Reading them when they first arrive, which also checks their constraints.

@@ -3,6 +3,10 @@
 They build on the codecs of lists (`ItemsCodec`) and dicts (`MapCodec`). Two need more than their
 items to come back as they were: a deque's `maxlen` is stored with the data, and a defaultdict's
 factory is derived from its type.
+
+A codec sets `is_unknown_to_msgspec` if msgspec alone could not restore its values. With that flag,
+the inherited `fits` answers False, so that no shortcut takes a plain dict for a Counter, for
+example.
 """
 
 from __future__ import annotations
@@ -30,6 +34,7 @@ class Deque(ItemsCodec):
         self.is_unknown_to_msgspec = True
 
     def elements(self, data: Any) -> Any:
+        """Return the data without the entry for `maxlen`, or the same object if there is none."""
         is_bounded = isinstance(data, list) and data and type(data[0]) is dict and MAXLEN in data[0]
         return data[1:] if is_bounded else data
 

@@ -31,6 +31,7 @@ FIRST_VALUES: Final = 64
 SAMPLE_STRIDE: Final = 509
 # `_changed_by_program` compares attributes with at most this many earlier values in one check.
 EARLIER_VALUES_MAX: Final = 1000
+# The classes as which a value usually comes back if its own type is not declared, as in `Any`.
 PLAIN: Final = (list, dict, str, int)
 
 
@@ -109,9 +110,9 @@ class ReadBack:
         if change is not Change.CLASS or destination is Destination.STATE:
             return False
 
-        # A caller may pass a UUID, for example, as the text that a Redis client would send.
-        # Becoming a float is not excused, since an int differs from its float only if it was
-        # rounded.
+        # A caller may pass a value as a Redis client would: a UUID as text, or an enum as a number.
+        # Becoming a float is not excused, since an int counts as different from its float only if
+        # it was rounded.
         if type(given) in (str, int) and type(back) is not float:
             return True
 

@@ -32,7 +32,7 @@ def checks_of(cls: Any, rebuild: Any) -> tuple[Callable[[Any], None], ...]:
     This also warns about mistakes in the class itself. `rebuild` makes an instance from a dict of
     its fields, as loading does.
     """
-    if issubclass(cls, dict):
+    if issubclass(cls, dict):  # a TypedDict's values are plain dicts, without attributes or hooks
         return ()
     names = [field.name for field in list_fields(cls)]
     checks: list[Callable[[Any], None]] = []
@@ -70,8 +70,10 @@ def check_struct(value: Any) -> None:
     """Let a struct's hook refuse a value that is being stored. It runs on a copy.
 
     A struct, unlike a dataclass, cannot be made without running its hook. So a value that the hook
-    refuses would make the constructor raise at every load. Loading has a workaround for values that
-    are stored already, but a new one is better refused.
+    refuses would make the constructor raise at every load. Loading then has to recover the struct
+    from the error's traceback, so a new value is better refused.
+
+    `RecordCodec.lift` passes other records with hooks too, which are ignored.
     """
     if isinstance(value, msgspec.Struct):
         type(value)(**copy.deepcopy(msgspec.structs.asdict(value)))

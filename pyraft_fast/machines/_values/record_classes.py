@@ -19,7 +19,7 @@ from pyraft_fast.machines._values.records import list_fields
 
 
 def is_frozen(cls: Any) -> bool:
-    """Whether fields are known to refuse assignment. We do not inspect attrs classes for that."""
+    """Whether fields are known to refuse assignment. Any attrs class counts as mutable."""
     if issubclass(cls, msgspec.Struct):
         return bool(cls.__struct_config__.frozen)
     if models.is_model(cls):

@@ -55,8 +55,8 @@ class RecordField(NamedTuple):
     missing: Any = msgspec.UNSET  # from `Stored(missing=...)`: the value for data that lack it
     is_compared: bool = True  # it counts for `==`
     # Whether release 0.6 requires this key of a TypedDict. It requires all that we do, and also
-    # those whose `NotRequired` is quoted. Legacy rules demand them all, so that 0.6 can read the
-    # data.
+    # those whose `NotRequired` it overlooks because the annotation is a string. Below level 7, we
+    # demand all these keys, so that 0.6 can read the data.
     was_required: bool = False
     factory: Any = None  # as the class declares it
 
@@ -109,7 +109,7 @@ def list_fields(cls: Any) -> Iterator[RecordField]:
 
 @lru_cache(maxsize=4096)
 def attribute_fields(cls: Any) -> tuple[str, ...] | None:
-    """The names of the fields that a record keeps in attributes. None for other classes."""
+    """The names of a record's fields. None for TypedDicts, named tuples, enums and non-records."""
     if not models.is_record(cls) or issubclass(cls, dict | tuple | Enum):
         return None
     return tuple(field.name for field in list_fields(cls))

@@ -23,7 +23,8 @@ def _copy_datetime(value: Any) -> Any:
     return real.combine(real.date(value), real.timetz(value))
 
 
-# How to copy an instance of a subclass, without asking its own `__str__` or `__float__`.
+# How to copy an instance of a subclass, without asking its own `__str__` or `__float__`. The first
+# match wins, so `datetime` must come before its base class `date`.
 STANDARD_COPIES: Final[dict[type, Callable[[Any], Any]]] = {
     str: str.__str__,
     int: int.__int__,

@@ -12,6 +12,8 @@ from typing import Annotated, Any, get_args, get_origin
 from msgspec import UNSET
 
 
+# With `eq=False`, markers are hashed and compared by identity. So `missing` may be a list, and the
+# cache of `Annotated` cannot mix up `missing=1` and `missing=True`.
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Stored:
     """How a field is stored, so that releases before and after a change can share the data.
@@ -21,6 +23,10 @@ class Stored:
         pet: Annotated[Dog, Stored(name="Hound")] | Cat     # the class was called `Hound`
 
     It applies to the fields of records and of machines, and to the classes in a union.
+
+    A field's own name in `name` declares that the field is new, and is not a removed one renamed.
+    Unlike a default, `missing` does not apply in a record's constructor, so the field can stay
+    required there. If a record's field has both, stored values that lack it get `missing`.
     """
 
     name: str | None = None
@@ -32,7 +38,10 @@ class Stored:
 
 
 def split(hint: Any) -> tuple[Any, Stored | None]:
-    """An annotation without its outermost `Stored`, and that `Stored`."""
+    """Return an annotation without the `Stored` markers around it, and their merged settings.
+
+    Markers on inner types stay, as in `Annotated[Dog, Stored(name="Hound")] | Cat`.
+    """
     if get_origin(hint) is not Annotated:
         return hint, None
     bare, *metadata = get_args(hint)
@@ -44,7 +53,11 @@ def split(hint: Any) -> tuple[Any, Stored | None]:
 
 
 def split_metadata(metadata: list[Any]) -> tuple[list[Any], Stored | None]:
-    """Return the metadata of an annotation without any `Stored`, and those merged into one."""
+    """Return an annotation's other metadata, and its `Stored` markers merged into one, or None.
+
+    For each setting, the first marker that has it wins. Python flattens nested `Annotated`, so that
+    is the innermost marker.
+    """
     found = [one for one in metadata if isinstance(one, Stored)]
     name = next((one.name for one in found if one.name), None)
     missing = next((one.missing for one in found if one.missing is not UNSET), UNSET)

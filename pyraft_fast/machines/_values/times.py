@@ -2,7 +2,7 @@
 
 A meeting at 09:00 in Europe/Paris must come back in that zone, or adding a week to it would go
 wrong when summer time ends. So such a datetime is stored as text that ends with its zone and its
-`fold`, as in "[Europe/Paris 0]". One with only an offset is stored as RFC 3339 text.
+`fold`, as in "[Europe/Paris 0]". One with only an offset is usually stored as RFC 3339 text.
 
 Users' tests may run under freezegun, which replaces `datetime` and `date` in every module,
 including this one. `Real` holds the true classes.

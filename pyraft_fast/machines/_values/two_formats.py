@@ -11,6 +11,8 @@ We read both, and write:
     answers in this process     exact
     Redis clients and indexes   JSON, or exact without the mark if pydantic cannot write it
 
+`object` is the exception: its data are the same in both formats, and are never marked.
+
 `Stored` means nothing to pydantic. So before it reads its format, we rename the fields and add the
 missing ones ourselves, in `for_pydantic`.
 """
@@ -195,8 +197,8 @@ class TwoFormats(PseudoScalar):
 
     def _lift_json(self, json_codec: Foreign, data: Any, purpose: Purpose) -> Any:
         if self.records and purpose.takes_notes:
-            # Pretend that a default is missing. The leader rewrites such values in the background,
-            # which moves this one to the exact format.
+            # Pretend that a default is missing. The leader rewrites values that lack one in the
+            # background, and thereby moves this value to the exact format.
             purpose.lacks_default = True
         # pydantic validates an iterable lazily. `drained` reads it into a list now, and
         # `run_validator` turns any error that this raises into our ValidationError.

@@ -14,7 +14,7 @@ from typing import Any, Final
 from pyraft_fast.machines._values import models, pydantic_internals, records
 
 NOT_IN_CLASS: Final = object()
-# Python's and pydantic's attribute_names attributes of an instance.
+# The prefixes of the attributes that Python, pydantic and attrs keep for their own use.
 BOOKKEEPING: Final = (
     "__dict__",
     "__weakref__",

@@ -7,8 +7,8 @@ stay, like a column under an ORM. So a record that a write stores gets the unkno
 2. otherwise, for a whole item, the item that had its key;
 3. otherwise, the fetched record that it equals, unless it equals several that disagree on them.
 
-Only the first is certain. So we warn if a write has met such fields, and stores a new record of
-that class. Positions count for nothing: if Ann leaves a list, Bob must not get her `is_admin`.
+Only the first is certain. So we warn if a write has met unknown fields in a class, and stores a new
+record of it. Positions count for nothing: if Ann leaves a list, Bob must not get her `is_admin`.
 
 The codecs call `lifted` and `lowered` for each record of an item. Nothing is put into the program's
 objects, or `Order(**vars(order))` would fail.
@@ -67,7 +67,7 @@ class UnknownFields:
     come `report` and `clear`. An *original* is a record that the write has fetched or received.
 
     Most writes meet no unknown field, so the transaction starts to use this object only at the
-    first one. It then reports the values that it has fetched until then.
+    first one. It then passes the values that it has already fetched to `note_plain`.
     """
 
     def __init__(self) -> None:

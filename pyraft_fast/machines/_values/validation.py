@@ -71,7 +71,9 @@ def check(value: Any, fields: dict[str, Any]) -> None:
     """
     cls, infos = type(value), fields_of(type(value))
 
-    # pydantic does not validate a default, and a validator may ask which fields are set.
+    # Leave out the unset fields that still have their default, as the original input did: pydantic
+    # normally does not validate a default, and a validator may ask which fields are set. A
+    # dataclass does not record that, so all its fields with their default count as unset.
     defaults = {name for name in infos.keys() & fields if is_default(infos[name], fields[name])}
     unset = defaults - getattr(value, FIELDS_SET, set())
     try:

@@ -65,8 +65,8 @@ class ValueType(KeyConversions):
         _check_missing(where, traits)
 
         # Simple values are stored as they are, and others as msgpack. A `T` is not simple even
-        # where it stands for `int`, to match the data from level 2, which does not fill in type
-        # variables.
+        # where it stands for `int`. Level 2 does not fill in type variables, and so has stored such
+        # values as msgpack, which must stay readable.
         is_simple = (kind if self.declared is self else declared) in SIMPLE
         KeyConversions.__init__(self, kind, root, traits, place, is_simple)
 
@@ -78,6 +78,7 @@ class ValueType(KeyConversions):
 
         # Below level 9, values must be written as release 0.8 does, and `level8_type` does that. If
         # it needs other codecs than ours, it is None until `_legacy` builds it from `declaration`.
+        # The mistakes of release 0.9 (`differs_at_level_9`) count too, since 0.8 shares them.
         self.declaration = kind, where, declared, annotated, is_argument, scope
         has_old_codecs = builder.differs_at_level_8 or traits.differs_at_level_9
         self.level8_type: ValueType | None = None if has_old_codecs else self

@@ -130,6 +130,8 @@ def _records(
 def _children(codec: Codec, data: Any, value: Any) -> Iterator[Child]:
     """Yield the direct children of a value, each with its edge and its data."""
     if isinstance(codec, Tagged):  # a union whose data are (tag, data), while its value is bare
+        # If no tag matches, as in a Redis client's untagged data, `member` falls back on the last
+        # alternative. That may be the codec of None, and the data need not be a pair.
         pair = codec.member(data)
         if isinstance(pair, TupleCodec) and not isinstance(data, dict) and len(data) == 2:
             yield edges_of(pair)[1], data[1], value

@@ -50,8 +50,11 @@ class Traits(MutabilityTraits, KeyTraits, StorageTraits, WordTraits, AnswerTrait
         # machine that declares this type adds them from its `drops`.
         self.dropped: set[str] = set()
 
-        # pyraft-fast 0.9 makes mistakes with these types. Until all nodes are upgraded, we must
-        # repeat them, with the codecs in `_legacy.machines.level9_codecs`.
+        # Release 0.9 makes a mistake in each of these cases. It misses changes to a hashable
+        # foreign value, writes a key's set of sets in hash order, stores a record without its
+        # fields if they have no codecs, and may confuse the classes in a union such as
+        # `list[Payment] | list[Refund]`. All nodes must store the same bytes, so below level 10 we
+        # repeat these mistakes, with `_legacy.machines.level9_codecs`.
         self.differs_at_level_9 = (
             self.has_changing_hashables
             or self.has_unsortable_sets

@@ -49,13 +49,19 @@ class AnswerTraits(TypeContents):
 
 
 def _may_show_other_fields(record: RecordCodec) -> bool:
-    """Whether a record's output may differ from its declared fields, as with a serializer."""
+    """Whether a record's output may differ from its declared fields, as with a serializer.
+
+    `has_more_than_fields` marks a model with `extra="allow"`, `use_enum_values`, private attributes
+    or a hook.
+    """
     return record.has_custom_output or record.has_more_than_fields
 
 
 def _is_shown_as_stored(codec: Codec) -> bool:
     """Whether an operator can be shown a codec's stored data as they are, without loading them."""
     if not isinstance(codec, RecordCodec):
+        # Such data may hold markers of ours, like a deque's `maxlen` or the tag that we add to a
+        # union's record (`has_own_tags`). They may also hold an unmasked secret.
         return not (codec.is_unknown_to_msgspec or has_own_tags(codec))
     is_renamed = any(field.name != field.stored_name for field, _ in codec.fields)
     return not (is_renamed or codec.is_array or _may_show_other_fields(codec))

@@ -10,7 +10,9 @@ compares that list afterwards, which works only for classes whose insides it kno
     list[int], a dataclass          is_mutable                comparing objects, or encoding
     a frozen dataclass              allows_setattr            comparing objects, or encoding
     a foreign class without a hash  is_mutable and is_opaque  encoding
-    another foreign class with one  has_changing_hashables    encoding
+    a foreign class with a hash     has_changing_hashables    encoding
+
+The last row excludes the classes that `immutable` lists, such as `Path`.
 """
 
 from __future__ import annotations

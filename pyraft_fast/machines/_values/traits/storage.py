@@ -18,6 +18,8 @@ class StorageTraits(TypeContents):
         in_two_formats = [codec for codec in self.codecs if isinstance(codec, TwoFormats)]
         self.has_two_formats = bool(in_two_formats)
         self.has_iterables = any(codec.is_iterable for codec in in_two_formats)
+        # msgspec alone could not convert such values. An example is a deque, or a union whose
+        # records are told apart by a tag that we add, and not by msgspec's (`has_own_tags`).
         self.is_unknown_to_msgspec = any(
             codec.is_unknown_to_msgspec or has_own_tags(codec) for codec in self.codecs
         )

@@ -27,7 +27,8 @@ class WordTraits(TypeContents):
 
     def __init__(self, root: Codec) -> None:
         super().__init__(root)
-        # A text that begins with "[" or "{" is taken for JSON.
+        # A text that begins with "[" or "{" is taken for JSON, unless a Python caller has marked it
+        # as a string with the prefix VERBATIM (see `conversions.words`).
         self.takes_json = not isinstance(root, Scalar)
         self.takes_text = _takes_text(root)
         self.takes_bytes = _takes_bytes(root)
