@@ -15,6 +15,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._base.cluster_ids import new_cluster_id
 from pyraft_fast._base.limits import ELECTION_TIMEOUT_MS_MAX, INCARNATION_MAX
 from pyraft_fast._base.serialization import convert
 from pyraft_fast._config.settings import Settings
@@ -186,7 +187,7 @@ class ConsensusNode:
     async def _find_cluster(self, found: recovery.FolderContents) -> None:
         settings, system = self._settings, self._system
         incarnation = self._rng.randint(1, INCARNATION_MAX)
-        cluster = self._rng.getrandbits(64) | 1
+        cluster = new_cluster_id(self._rng)
         self.identity = self.identity._replace(incarnation=incarnation)
         loop = asyncio.get_running_loop()
         found_cluster = partial(

@@ -16,6 +16,7 @@ import time
 from collections.abc import Sequence
 from typing import Final, TextIO
 
+from pyraft_fast._base.cluster_ids import recovered_cluster_id
 from pyraft_fast._base.limits import GROUPS_MAX
 from pyraft_fast._config.address import check_nid, parse_address
 from pyraft_fast._config.flags import tool_parser
@@ -103,7 +104,7 @@ def _recover(
             out.write("\nDry run: nothing was changed.\n")
             return 0
         _confirm(nid, args.yes, out, terminal)
-        cluster = random.SystemRandom().getrandbits(64) | 1
+        cluster = recovered_cluster_id(random.SystemRandom())
         backup = rescue.rescue(survivor, cluster, addr)
         out.write(f"\nNode {nid} is now the one member of cluster {cluster:016x}.\n")
         _print_next_steps(folder, nid, backup, flags, out, addr)

@@ -13,7 +13,7 @@ Here each word is one address, and "--" does not answer:
 
     given            learned
     new              old old old     follow: a DNS name was pointed at the restored cluster
-    new  --   --                     follow: one survivor was recovered
+    new  --   --                     follow only after `recover`: this may be a mere outage
     new  old  --                     stay: a staging copy may have got a member's address
 
 A wiped development cluster names no ancestors, and neither does a node of release 0.9. Clients
@@ -26,8 +26,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping
+from itertools import pairwise
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from pyraft_fast._base.cluster_ids import is_recovered
 from pyraft_fast._config.address import Address
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import TryAgain
@@ -46,19 +48,23 @@ class NodeIdentity(NamedTuple):
     member_count: int
     is_serving: bool = False  # it knows a leader; always False if read from INFO
     ancestors: tuple[str, ...] = ()  # the Raft clusters that `group` was made from
+    replaced: tuple[str, ...] = ()  # those of them that an operator has given up, with `recover`
 
     @classmethod
     def from_hello(cls, reply: Any) -> NodeIdentity | None:
         """Read the reply to `IDENTIFY`. None if the node has no cluster, or does not say."""
         if not isinstance(reply, dict) or not reply.get("cluster"):
             return None
+        ancestors = tuple(reply.get("ancestors", ()))  # the oldest comes first
+        generations = pairwise([*ancestors, reply["group"]])
         return cls(
             cluster=reply["cluster"],
             group=reply["group"],
             nid=reply["node"],
             member_count=reply["members"],
             is_serving=bool(reply["serving"]),
-            ancestors=tuple(reply.get("ancestors", ())),
+            ancestors=ancestors,
+            replaced=tuple(parent for parent, child in generations if is_recovered(int(child, 16))),
         )
 
     @classmethod
@@ -182,6 +188,13 @@ def _is_successor(
     if {answer.cluster for answer in answers} != {node.cluster}:
         return False
 
+    # With `recover`, an operator has declared that the silent nodes are lost. Otherwise they may
+    # only be restarting, and count against a change.
+    if own.groups.intersection(node.replaced):
+        return True
+    if majority(census, given) != node.cluster:
+        return False
+
     # Of a restored cluster's groups, only group 0 has ancestors, and `node` may be in another one.
     # So we collect the ancestors from all answers. If they include a group of `own`, the cluster of
     # `node` is a descendant.
@@ -195,8 +208,7 @@ def _is_successor(
     # the flag to load a backup (-l) may found a sibling, but then it is the only member.
     is_ancestor = any(answer.group in own.ancestors for answer in answers)
     is_sibling = bool(ancestors & own.ancestors) and node.member_count > 1
-    is_established = node.is_serving and majority(census, given) == node.cluster
-    return (is_ancestor or is_sibling) and is_established
+    return (is_ancestor or is_sibling) and node.is_serving
 
 
 def _wins_vote(

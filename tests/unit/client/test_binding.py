@@ -7,10 +7,12 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
 
+from pyraft_fast._base.cluster_ids import new_cluster_id, recovered_cluster_id
 from pyraft_fast._config.address import Address
 from pyraft_fast._tools.data.query import in_one_cluster
 from pyraft_fast.client import Client, _census
@@ -153,13 +155,15 @@ def test_a_change_needs_most_addresses(answers: str, given_count: int, cluster: 
 
 
 # The client's own cluster, its parent, child, grandchild and sibling, and an unrelated one.
-ANCESTORS = {"o": "p", "p": "", "c": "po", "g": "poc", "s": "p", "u": ""}
+# The child "r" was made by `recover`.
+ANCESTORS = {"o": "p", "r": "po", "p": "", "c": "po", "g": "poc", "s": "p", "u": ""}
 
 
 def relative(letter: str, nid: str, member_count: int = 3) -> NodeIdentity:
     """A node of one of those clusters. It serves if the letter is a capital."""
     name = letter.lower()
-    return NodeIdentity(name, name, nid, member_count, letter.isupper(), tuple(ANCESTORS[name]))
+    ancestors, replaced = tuple(ANCESTORS[name]), ("o",) if name == "r" else ()
+    return NodeIdentity(name, name, nid, member_count, letter.isupper(), ancestors, replaced)
 
 
 @pytest.mark.parametrize(
@@ -167,7 +171,10 @@ def relative(letter: str, nid: str, member_count: int = 3) -> NodeIdentity:
     [
         ("C", "OO", "c"),  # a name was pointed at the restored cluster
         ("G", "OO", "g"),
-        ("C--", "", "c"),  # a survivor was recovered
+        ("R--", "", "r"),  # a survivor was recovered
+        ("Ro-", "", "o"),
+        ("C--", "", "o"),  # only a staging copy answers during an outage
+        ("CC-", "", "c"),
         ("Co-", "", "o"),  # a staging copy has a member's address
         ("CCO", "", "o"),
         ("CU-", "", "o"),
@@ -200,10 +207,17 @@ def test_a_client_skips_a_node_that_has_loaded_the_old_backup_again() -> None:
 
 
 def test_a_descendant_names_a_cluster_with_groups_by_its_first_group() -> None:
-    binding, node = ClusterBinding("all"), relative("C", "1")
+    binding, node = ClusterBinding("all"), relative("R", "1")
     assert binding.cluster.recognizes(NodeIdentity("all", "o", "1", 3))
     binding.reconsider(node, {ADDRESSES[0]: node}, ADDRESSES, ADDRESSES)
-    assert binding.cluster.ids == {"c"}
+    assert binding.cluster.ids == {"r"}
+
+
+def test_only_the_parent_of_a_recovered_cluster_counts_as_replaced() -> None:
+    draws = new_cluster_id, new_cluster_id, recovered_cluster_id, new_cluster_id
+    *ancestors, own = (f"{draw(Random(seed)):016x}" for seed, draw in enumerate(draws))
+    reply = {"cluster": own, "group": own, "node": "1", "members": 1, "serving": 1}
+    assert NodeIdentity.from_hello({**reply, "ancestors": ancestors}).replaced == (ancestors[1],)
 
 
 def test_a_census_waits_for_the_given_address_that_would_keep_the_client(

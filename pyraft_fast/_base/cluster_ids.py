@@ -1,0 +1,26 @@
+"""Draws the ids of Raft clusters: 64 random bits, of which the lowest records the cluster's origin.
+
+An id is even if `recover` has made the cluster, and odd otherwise. Clients need to know, because a
+recovered cluster replaces its parent, while a restored one may be a copy that runs beside it. As
+part of the id, that fact is in every list of ancestors, and nodes of earlier releases pass it on.
+Those releases drew only odd ids.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+
+def new_cluster_id(rng: Random) -> int:
+    """Draw the id of a cluster that is founded, either empty or on a backup."""
+    return rng.getrandbits(64) | 1
+
+
+def recovered_cluster_id(rng: Random) -> int:
+    """Draw the id of a cluster that `recover` makes. It is never 0, which means no cluster."""
+    return rng.randrange(2, 2**64, 2)
+
+
+def is_recovered(cluster: int) -> bool:
+    """Whether `recover` has made the cluster with this id."""
+    return cluster % 2 == 0
