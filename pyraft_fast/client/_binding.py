@@ -12,7 +12,8 @@ program has *given* to the client decide, not those that the client has *learned
 Here each word is one address, and "--" does not answer:
 
     given            learned
-    new              old old old     follow: a DNS name was pointed at the restored cluster
+    new              old old old     follow if a DNS name was pointed at the restored cluster, but
+                                     stay if a member has moved, and a copy has got its address
     new  --   --                     follow only after `recover`: this may be a mere outage
     new  old  --                     stay: a staging copy may have got a member's address
 
@@ -85,6 +86,18 @@ class NodeIdentity(NamedTuple):
 Census: TypeAlias = Mapping[Address, NodeIdentity]  # the nodes that have answered
 
 
+class Sighting(NamedTuple):
+    """The node to which an address has led, and all addresses that the client knew at that time."""
+
+    node: NodeIdentity
+    known: Collection[Address]
+
+    def has_stayed(self, census: Census) -> bool:
+        """Whether the node still answers at one of those addresses, and so has not moved."""
+        answers = (census[address] for address in self.known if address in census)
+        return any((one.group, one.nid) == (self.node.group, self.node.nid) for one in answers)
+
+
 class KnownCluster:
     """The ids under which a client knows one cluster. There are none before the first handshake.
 
@@ -96,6 +109,7 @@ class KnownCluster:
         self.ids = set(ids)  # values of `NodeIdentity.cluster`; sharding adds a second one
         self.groups = set(ids)  # its Raft clusters, by which descendants name it
         self.ancestors: set[str] = set()  # the Raft clusters that its data came from
+        self.sightings: dict[Address, Sighting] = {}  # the latest one at each given address
 
     def recognizes(self, node: NodeIdentity) -> bool:
         """Return whether a node belongs to this cluster. If so, record its group and ancestors."""
@@ -196,19 +210,33 @@ def _is_successor(
         return False
 
     # Of a restored cluster's groups, only group 0 has ancestors, and `node` may be in another one.
-    # So we collect the ancestors from all answers. If they include a group of `own`, the cluster of
-    # `node` is a descendant.
+    # So we collect the ancestors from all answers.
     ancestors = {ancestor for answer in answers for ancestor in answer.ancestors}
-    if ancestors & own.groups:
-        return True
+    is_descendant = bool(ancestors & own.groups)
 
     # Operators also go back to the parent cluster, or restore its backup once more, which makes a
-    # sibling. Two accidents look similar, so we ask for more evidence. A host of the parent may
-    # come back alone, but then it does not serve. And a node that loses its disk while it still has
-    # the flag to load a backup (-l) may found a sibling, but then it is the only member.
+    # sibling. A host of the parent that comes back alone looks similar, but it does not serve.
     is_ancestor = any(answer.group in own.ancestors for answer in answers)
-    is_sibling = bool(ancestors & own.ancestors) and node.member_count > 1
-    return (is_ancestor or is_sibling) and node.is_serving
+    is_sibling = bool(ancestors & own.ancestors)
+    is_related = is_descendant or ((is_ancestor or is_sibling) and node.is_serving)
+    return is_related and any(_was_repointed(own, address, census) for address in given)
+
+
+def _was_repointed(own: KnownCluster, address: Address, census: Census) -> bool:
+    """Whether a given address that has stopped leading to `own` was pointed elsewhere on purpose.
+
+    Suppose it used to lead to node 3. If node 3 is still in its place, the address is a name or a
+    balancer that somebody has changed. If node 3 has moved or is gone, the address was simply free
+    for any other node to take.
+    """
+    before, now = own.sightings.get(address), census.get(address)
+    if before is None or now is None:
+        return False
+
+    # A lone node does not take over from several. It is more likely a drill that has got behind the
+    # balancer, or a member that has lost its disk and loaded an old backup again (-l).
+    is_stray = now.member_count == 1 and before.node.member_count > 1
+    return before.has_stayed(census) and not is_stray
 
 
 def _wins_vote(

@@ -424,7 +424,7 @@ class ClusterSender(Sender):
                 connection.cluster = await asyncio.to_thread(investigate, group, member, replies)
 
             # The result says whether the node has agreed to packed calls on this connection.
-            if group.finish_handshake(replies, sent, received):
+            if group.finish_handshake(member, replies, sent, received):
                 connection.expect_packed()
         except BaseException:
             connection.close()

@@ -23,8 +23,8 @@ Three objects from other modules hold parts of the state:
   `binding.begin` chooses a cluster, and then hold that cluster's id. A cluster that is sharded
   later gains a second id, and the first lives on as that of group 0. So `recognizes` accepts a node
   whose cluster id or group id is among them. Other nodes are rejected, unless `investigate` finds
-  that their cluster has replaced ours, as when all given addresses that answer lead to a restored
-  copy. The client then gets a new `KnownCluster`. `_binding` has the full rules.
+  that their cluster has replaced ours, as when all given addresses that answer lead to a recovered
+  node. The client then gets a new `KnownCluster`. `_binding` has the full rules.
 - `map` knows the members of each group, and the owner of each slot. For a group in `stale_groups`,
   `group_of` returns None until a handshake has fetched the map again.
 - `clock` converts our time to the cluster's, because the cluster checks a write's deadline by its
@@ -57,7 +57,13 @@ from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.client._addresses import read_members
-from pyraft_fast.client._binding import IDENTIFY, ClusterBinding, KnownCluster, NodeIdentity
+from pyraft_fast.client._binding import (
+    IDENTIFY,
+    ClusterBinding,
+    KnownCluster,
+    NodeIdentity,
+    Sighting,
+)
 from pyraft_fast.client._groups import MACHINE, GroupMap, guess_slot
 from pyraft_fast.client._typed import packed, written
 from pyraft_fast.errors import (
@@ -302,7 +308,9 @@ class ClusterState:
         """The given addresses, and those of the members of all groups."""
         return list(dict.fromkeys(chain(self.given, self.members, *self.map.members.values())))
 
-    def finish_handshake(self, replies: Sequence[Any], sent: float, received: float) -> bool:
+    def finish_handshake(
+        self, member: Address, replies: Sequence[Any], sent: float, received: float
+    ) -> bool:
         """Process the handshake's replies and timing. Raises RaftException if it was refused.
 
         Returns whether the connection carries packed calls, which nodes of release 0.6 refuse.
@@ -312,10 +320,19 @@ class ClusterState:
         self._raise_if_refused(replies[:count])
 
         self.kinds.clear()  # the program may have been upgraded
+        is_right_group = True
         if GROUPS in self._handshake:
-            self._learn_groups(replies[MEMBERS_REPLY])
+            group_of_node = self.map.learn(replies[MEMBERS_REPLY])
+            is_right_group = self.number is not None and group_of_node == self.number
         else:
             self._learn_members(replies[MEMBERS_REPLY])
+
+        # If this address leads to another cluster one day, `_binding` asks what became of the node.
+        if member in self.given and (node := self.identity_in(replies)):
+            self.binding.cluster.sightings[member] = Sighting(node, self.known_addresses())
+        if not is_right_group:
+            raise TryAgain("it is not known to be in the right group")
+
         self.clock.sample(replies[CLOCK_REPLY], sent, received)
         self._refresh_at = received + REFRESH_SECONDS
         return replies[count:] == ["OK"]  # the reply to PACKED, if we have sent that
@@ -367,12 +384,6 @@ class ClusterState:
             if words == ["RAFT.CLOCK"] and reply.code == "ERR":
                 raise TryAgain("its release is too old for this client")
             raise failure_of(reply, self.failures)
-
-    def _learn_groups(self, reply: Any) -> None:
-        """Update the map, and raise TryAgain unless the node is in the group that we want."""
-        group_of_node = self.map.learn(reply)
-        if self.number is None or group_of_node != self.number:
-            raise TryAgain("it is not known to be in the right group")
 
     def _learn_members(self, reply: Any) -> None:
         found = _members_in(reply)

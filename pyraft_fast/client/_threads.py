@@ -309,7 +309,7 @@ class Client(BaseClient):
             connection.cluster = group.recognize(member, replies) or investigate(
                 group, member, replies
             )
-            if group.finish_handshake(replies, sent, received):
+            if group.finish_handshake(member, replies, sent, received):
                 connection.expect_packed()
         except BaseException:
             self._drop(connection)

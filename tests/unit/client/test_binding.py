@@ -18,7 +18,7 @@ from pyraft_fast._tools.data.query import in_one_cluster
 from pyraft_fast.client import Client, _census
 from pyraft_fast.client._addresses import read_members
 from pyraft_fast.client._base import OneCluster
-from pyraft_fast.client._binding import ClusterBinding, NodeIdentity, favourite
+from pyraft_fast.client._binding import ClusterBinding, NodeIdentity, Sighting, favourite
 from pyraft_fast.client._rules import REFRESH_SECONDS, ClusterState
 from pyraft_fast.errors import ClusterDown, TryAgain, Uncertain
 from tests.unit.client.proxy import Proxy
@@ -193,15 +193,46 @@ def test_given_addresses_decide_between_relatives(given: str, learned: str, clus
     census = {at: relative(letter, str(at)) for at, letter in answers if letter != "-"}
     binding = ClusterBinding("o")
     assert binding.cluster.recognizes(relative("O", "1"))
+    binding.cluster.sightings[ADDRESSES[0]] = Sighting(relative("O", str(ADDRESSES[1])), ADDRESSES)
     other = next(node for node in census.values() if node.cluster != "o")
     binding.reconsider(other, census, ADDRESSES[: len(given)], ADDRESSES)
     assert binding.cluster.ids == {cluster}
+
+
+@pytest.mark.parametrize(
+    "port, copy_size, cluster",
+    [
+        (5020, 3, "03"),  # the node is where it was, so the name was pointed at the copy
+        (5020, 1, "01"),  # a drill has got behind the name
+        (5040, 3, "01"),  # the node has moved, and the copy has got its host
+        (None, 3, "01"),  # the node was removed
+    ],
+)
+def test_a_client_leaves_a_running_cluster_only_if_its_address_was_repointed(
+    port: int | None, copy_size: int, cluster: str
+) -> None:
+    name, _, other = ADDRESSES
+    state = ClusterState(str(name))
+    slots = [[0, 16383, ["127.0.0.1", 5020], ["127.0.0.1", other.port]]]
+    hello = {"cluster": "01", "group": "01", "node": "2", "members": 2, "serving": 1}
+    replies = [{}, "OK", 1000, "OK", slots, "OK", "OK", hello]
+    assert state.recognize(name, replies)
+    state.finish_handshake(name, replies, 0, 0)
+
+    seen = NodeIdentity.from_hello(hello)
+    copy = NodeIdentity("03", "03", "2", copy_size, is_serving=True, ancestors=("01",))
+    census = {name: copy, other: seen._replace(nid="3")}
+    if port is not None:
+        census[Address("127.0.0.1", port)] = seen
+    state.binding.reconsider(copy, census, state.given, list(census))
+    assert state.binding.cluster.ids == {cluster}
 
 
 def test_a_client_skips_a_node_that_has_loaded_the_old_backup_again() -> None:
     nodes = relative("S", "1", member_count=1), relative("O", "2"), relative("O", "3")
     binding = ClusterBinding("o")
     assert binding.cluster.recognizes(nodes[1])
+    binding.cluster.sightings[ADDRESSES[0]] = Sighting(nodes[1], ADDRESSES)
     binding.reconsider(nodes[0], dict(zip(ADDRESSES, nodes, strict=True)), ADDRESSES[:1], ADDRESSES)
     assert binding.cluster.ids == {"o"}
 
