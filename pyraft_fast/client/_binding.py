@@ -109,10 +109,16 @@ class KnownCluster:
         self.ids = set(ids)  # values of `NodeIdentity.cluster`; sharding adds a second one
         self.groups = set(ids)  # its Raft clusters, by which descendants name it
         self.ancestors: set[str] = set()  # the Raft clusters that its data came from
+        self.replaced: set[str] = set()  # those of them that were given up with `recover`
         self.sightings: dict[Address, Sighting] = {}  # the latest one at each given address
 
     def recognizes(self, node: NodeIdentity) -> bool:
         """Return whether a node belongs to this cluster. If so, record its group and ancestors."""
+        # `recover` gives a group a new id, but the id that all groups share is part of the data. So
+        # the lost hosts still have it if they come back.
+        if node.group in self.replaced:
+            return False
+
         # When a cluster is sharded later, its id lives on as that of group 0, and the whole gets a
         # new one. It is still the same cluster, so we accept both.
         if node.group in self.ids:
@@ -121,6 +127,7 @@ class KnownCluster:
             return False
         self.groups.add(node.group)
         self.ancestors.update(node.ancestors)
+        self.replaced.update(node.replaced)
         return True
 
 
@@ -171,8 +178,12 @@ class ClusterBinding:
         if self._is_fixed or before.recognizes(node):
             return
 
-        is_successor = _is_successor(before, node, census, given)
-        if is_successor or _wins_vote(before, node, census, given, known):
+        if node.group in before.replaced:
+            should_change = _is_recovery_undone(before, census, given)
+        else:
+            is_successor = _is_successor(before, node, census, given)
+            should_change = is_successor or _wins_vote(before, node, census, given, known)
+        if should_change:
             self.cluster = KnownCluster(node.cluster)
             self._warned.clear()
             logger.warning(
@@ -190,8 +201,19 @@ class ClusterBinding:
                 "this client skips %s, which belongs to another cluster, %s. See `pyraft-fast "
                 "status`; if that is the right one, restart the client with its addresses",
                 member,
-                node.cluster,
+                node.group if node.cluster in self.cluster.ids else node.cluster,
             )
+
+
+def _is_recovery_undone(own: KnownCluster, census: Census, given: Collection[Address]) -> bool:
+    """Whether `own` is gone, and every given address leads to a cluster that it had replaced.
+
+    A majority is not enough. The two lost hosts of three may come back with their old files, and
+    must not draw clients away while the survivor restarts.
+    """
+    if any(map(own.recognizes, census.values())):
+        return False
+    return all(address in census and census[address].group in own.replaced for address in given)
 
 
 def _is_successor(
@@ -258,8 +280,8 @@ def _wins_vote(
         return False
 
     # While a given address still leads to our cluster, only a majority of the given ones can
-    # outvote it. Even that is not enough for an ancestor: after `recover`, the two lost hosts may
-    # come back with the old cluster, and must not draw clients away from the one survivor.
+    # outvote it. Even that is not enough for an ancestor, whose hosts may have been switched on
+    # again by accident.
     has_most_given = majority(census, given) == node.cluster
     is_own_given = any(address in own_nodes for address in given)
     if is_own_given and (not has_most_given or node.group in own.ancestors):

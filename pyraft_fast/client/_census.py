@@ -78,7 +78,7 @@ def take_census(
 
     This waits up to `seconds`, but returns as soon as the remaining answers cannot matter.
     """
-    own_ids = state.binding.cluster.ids
+    own = state.binding.cluster
     census = dict(answered)
     answers: queue.SimpleQueue[tuple[Address, NodeIdentity | None]] = queue.SimpleQueue()
 
@@ -107,13 +107,13 @@ def take_census(
             # - A new client takes that cluster.
             # - Any other client keeps waiting if `leading` is a foreign cluster, since its own may
             #   yet turn out to serve.
-            # - If it is the client's own, a given address must have confirmed it. A client follows
-            #   a restored cluster if all given addresses that answer lead there, however many
-            #   learned ones do not.
+            # - If it is the client's own, a given address must have confirmed it. A client may
+            #   follow its given addresses to a restored cluster, however many learned ones do not
+            #   lead there.
             leading = majority(census, addresses)
-            given_clusters = {census[given].cluster for given in state.given if given in census}
-            confirms_own_cluster = leading in own_ids and leading in given_clusters
-            if leading and (not own_ids or confirms_own_cluster):
+            given_nodes = [census[given] for given in state.given if given in census]
+            confirms_own_cluster = leading in own.ids and any(map(own.recognizes, given_nodes))
+            if leading and (not own.ids or confirms_own_cluster):
                 break
     return census
 

@@ -244,6 +244,27 @@ def test_a_descendant_names_a_cluster_with_groups_by_its_first_group() -> None:
     assert binding.cluster.ids == {"r"}
 
 
+@pytest.mark.parametrize("has_groups", [False, True])
+@pytest.mark.parametrize(
+    "given, learned, goes_back",
+    [("OO-", "", False), ("OOR", "", False), ("OO", "R", False), ("OOO", "", True)],
+)
+def test_lost_hosts_that_return_get_no_client_back_unless_the_recovery_is_undone(
+    given: str, learned: str, goes_back: bool, has_groups: bool
+) -> None:
+    def node(letter: str, nid: str) -> NodeIdentity:
+        plain = relative(letter, nid)
+        return plain._replace(cluster="all") if has_groups else plain
+
+    answers = zip(ADDRESSES, given + learned, strict=True)
+    census = {at: node(letter, str(at)) for at, letter in answers if letter != "-"}
+    survivor, returned = node("R", "3"), census[ADDRESSES[0]]
+    binding = ClusterBinding(survivor.cluster)
+    assert binding.cluster.recognizes(survivor)
+    binding.reconsider(returned, census, ADDRESSES[: len(given)], ADDRESSES)
+    assert binding.cluster.recognizes(returned) == goes_back
+
+
 def test_only_the_parent_of_a_recovered_cluster_counts_as_replaced() -> None:
     draws = new_cluster_id, new_cluster_id, recovered_cluster_id, new_cluster_id
     *ancestors, own = (f"{draw(Random(seed)):016x}" for seed, draw in enumerate(draws))
