@@ -115,6 +115,7 @@ class ConsensusNode:
         self._driver: Driver | None = None
         self._control: Control | None = None  # set along with the driver
         self._joiner: Joiner | None = None
+        self._founding_backup = ""  # the backup on which this process has seen its cluster founded
         self._recovered: recovery.RecoveredState | None = None
         self._pool = system.make_pool(1, thread_name_prefix="snapshots")
         self.auth = make_authenticator(
@@ -209,6 +210,7 @@ class ConsensusNode:
                     "a node without a vote cannot found a cluster: name a member of one with -e"
                 )
             self.log(logging.INFO, f"founding cluster {cluster:016x} of one node{data}")
+            self._founding_backup = settings.backup
             await loop.run_in_executor(None, found_cluster, 1)
             return
         self._report_ready(0, incarnation, 1, None)
@@ -216,12 +218,14 @@ class ConsensusNode:
         joiner = self._joiner = Joiner(self.identity, settings, self._rng, self.log, auth=self.auth)
         if lost:
             self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
-        forbidden: tuple[int, ...] = ()
+        is_restored = False
         if settings.backup:
-            forbidden = await loop.run_in_executor(
-                None, recovery.forbidden_clusters, settings, system.disk, found
+            is_restored = await loop.run_in_executor(
+                None, recovery.is_restored, settings, system.disk
             )
-        verdict = await joiner.run(refusal, forbidden)
+        verdict = await joiner.run(refusal, is_restored)
+        if isinstance(verdict, Bootstrap) or joiner.is_founded_on_backup:
+            self._founding_backup = settings.backup
         if isinstance(verdict, Bootstrap):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
@@ -558,7 +562,17 @@ class ConsensusNode:
         raft = self._driver.raft
         me = self.identity
         out, leader = raft.role == Role.REMOVED, self._driver.address_of(raft.leader)
-        return ProbeReply(me.nid, me.addr, me.incarnation, me.cluster, False, out, (), leader)
+        return ProbeReply(
+            me.nid,
+            me.addr,
+            me.incarnation,
+            me.cluster,
+            False,
+            out,
+            (),
+            leader,
+            self._founding_backup,
+        )
 
     def log(self, level: int, text: str) -> None:
         """Log a message."""

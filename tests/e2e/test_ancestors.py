@@ -1,4 +1,4 @@
-"""A restored node stays out of the clusters that it came from, and their clients can follow it."""
+"""A restored node stays out of running clusters, and clients of its ancestors can follow it."""
 
 from __future__ import annotations
 
@@ -31,6 +31,27 @@ def test_a_restored_node_refuses_its_parent_and_keeps_the_backup(
     with_flag = nodes("2").start("-e", production.addr, "-l", str(backup))
     eventually(lambda: drill.client().get("order") == "open", what=drill.text)
     eventually(lambda: with_flag.client().get("order") == "paid", what=with_flag.text)
+
+
+@pytest.mark.smoke
+def test_a_restored_node_joins_only_a_cluster_founded_on_its_backup(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    lost, founder, twin, drill = nodes("lost").start(), nodes("1"), nodes("2"), nodes("drill")
+    eventually(lost.is_ready)
+    for day in ("monday", "tuesday"):
+        lost.client().set("day", day)
+        assert command("backup", lost.addr, tmp_path / day)[0] == 0
+    lost.stop()
+    for node, day in ((founder, "tuesday"), (twin, "tuesday"), (drill, "monday")):
+        assert command("restore", tmp_path / day, "-i", node.nid, "--dir", node.folder)[0] == 0
+
+    founder.start()
+    twin.start("-e", founder.addr)
+    drill.start("-e", founder.addr)
+    eventually(lambda: twin.client().get("day") == "tuesday", what=twin.text)
+    eventually(lambda: drill.process.poll() == 1, what=drill.text)
+    assert "does not join it" in drill.text()
 
 
 @pytest.mark.smoke

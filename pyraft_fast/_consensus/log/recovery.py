@@ -110,15 +110,9 @@ def _lineage(backup: SnapshotFile | None) -> tuple[int, ...]:
     return Membership.decode(backup.membership).lineage
 
 
-def forbidden_clusters(settings: Settings, disk: Disk, found: FolderContents) -> tuple[int, ...]:
-    """The clusters that a node without a log must not join. Raises StorageError.
-
-    `restore` promises a new cluster. If its node joined the one that the backup came from, a drill
-    would run on production. `-l` promises less, because it may stay in a command line: a member
-    that has lost its disk must get back in, even if the flag names last night's backup.
-    """
-    is_restored = NodeFile.RESTORE.name_for(settings.nid) in list_folder(disk, settings.folder)
-    return _lineage(found.snapshot) if is_restored else ()
+def is_restored(settings: Settings, disk: Disk) -> bool:
+    """Whether the node's backup comes from `restore`, and not from `-l`. Raises StorageError."""
+    return NodeFile.RESTORE.name_for(settings.nid) in list_folder(disk, settings.folder)
 
 
 def open_log(

@@ -11,7 +11,11 @@ many there will be, so the user has to (`expect`).
 Nodes that were given a backup are preferred as founders, and must all have the same backup. It is
 used only for a new cluster. A node that finds an existing cluster gets its data from there. So
 nodes without a backup found no cluster while they are probed by an unlisted node that has one.
-A node that `restore` has prepared exits if it finds a cluster that its backup came from.
+
+A node that `restore` has prepared joins only a cluster that has just been founded on the same
+backup, as when `restore` was run on all nodes. Otherwise a drill could run on production. Members
+vouch for that until they restart. `-l` promises less, because it may stay in a command line: a
+member that has lost its disk must get back in, even if the flag names last night's backup.
 
 `decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
 """
@@ -21,7 +25,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta, Struct, structs
@@ -68,7 +72,8 @@ class ProbeReply(Struct, frozen=True):
 
     - `listing`: the ids on its list, empty until all of them have answered it.
     - `loads`: it has a backup to load.
-    - `backup`: identifies that backup by its contents.
+    - `backup`: identifies that backup by its contents. A member names the one on which it has seen
+      its cluster founded, if any.
     - `names`: the listed host names under which it has found other nodes.
     - `observes`: it will not be a voter.
     """
@@ -255,7 +260,8 @@ class Joiner:
         self._names: set[str] = set()  # listed names under which other nodes were found
         self._groups: set[str] = set()  # listed names behind which more nodes may appear
         self._loader, self._loader_until = "", 0.0  # the last node with a backup to probe this one
-        self.is_backup_shared = False  # another node was started with the same backup
+        self.is_backup_shared = False  # another new node was started with the same backup
+        self.is_founded_on_backup = False  # a member says so of the cluster to join
 
     def answer(self) -> ProbeReply:
         """This node's answer to probes while it is still looking."""
@@ -274,7 +280,7 @@ class Joiner:
             self._ensemble.append(entry)
 
     async def run(
-        self, refusal: StartError | None = None, forbidden: Collection[int] = ()
+        self, refusal: StartError | None = None, is_restored: bool = False
     ) -> Join | Bootstrap:
         """Return Join once a cluster has accepted this node, or Found if it should create one.
 
@@ -282,7 +288,7 @@ class Joiner:
         creating a cluster passes `refusal`, which is raised once all listed nodes turn out to be
         new. It keeps its list to itself, so that they cannot create one either.
 
-        It also raises StartError if the list leads to one of the `forbidden` clusters.
+        If the node `is_restored`, a cluster with other data than its backup raises StartError too.
         """
         while True:
             answers, given = await self._ask_all()
@@ -300,9 +306,12 @@ class Joiner:
             verdict = delay or decide(self._me, answers, given, self._expect, groups)
             if isinstance(verdict, Bootstrap):
                 return verdict
+            if isinstance(verdict, Join) and is_restored and not self.is_founded_on_backup:
+                if None not in answers.values():
+                    raise StartError(_why_not_joined(verdict))
+                # The silent node may be the founder, and the only one that knows the backup.
+                verdict = ProbeDelay(_why_not_joined(verdict), True)
             if isinstance(verdict, Join):
-                if verdict.cluster in forbidden:
-                    raise _refuse_ancestor(verdict)
                 reason = await self._join(verdict)
                 if not reason:
                     return verdict
@@ -371,8 +380,10 @@ class Joiner:
 
     def _compare_backups(self, answers: Mapping[str, ProbeReply | None]) -> None:
         others = [a for a in answers.values() if a is not None and not _is_same(self._me, a)]
-        if self._me.loads and any(other.backup == self._me.backup for other in others):
+        matching = [a for a in others if self._me.loads and a.backup == self._me.backup]
+        if any(not other.cluster for other in matching):
             self.is_backup_shared = True
+        self.is_founded_on_backup = any(other.cluster for other in matching)
 
     async def _probe(self, address: Address, listed: str) -> ProbeReply | None:
         me = self._me
@@ -403,9 +414,9 @@ class Joiner:
         return f" ({'; '.join(whys[:WHYS_MAX])})" if whys else ""
 
 
-def _refuse_ancestor(found: Join) -> StartError:
-    return StartError(
-        f"this node was restored from data of cluster {found.cluster:016x}, which still runs at "
+def _why_not_joined(found: Join) -> str:
+    return (
+        f"this node was restored to begin a new cluster, but finds cluster {found.cluster:016x} at "
         f"{', '.join(found.addresses)}, and does not join it. For a separate cluster, take those "
         "nodes out of -e or `members`. To replace that cluster, stop its nodes and move their "
         "folders away. To join it, use an empty folder"

@@ -162,7 +162,7 @@ def _supervise(
     while True:
         now = time.monotonic()
         for number in [number for number, at in due.items() if at <= now]:
-            # Only group 0 can tell whether -e leads to the cluster that its backup came from. The
+            # Only group 0 can tell whether -e leads to a cluster that this host must not join. The
             # other groups have empty folders, and would join that cluster's groups meanwhile.
             if number and is_restoring():
                 due[number] = now + RESTORE_POLL_SECONDS
