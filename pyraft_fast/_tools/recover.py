@@ -187,6 +187,7 @@ def _warnings(survivor: Survivor) -> list[str]:
         "- Writes that others acknowledged and this node never received are gone for good.",
         "- Lock tokens and job ids from those writes will be issued again. To make them jump",
         "  ahead, back up the recovered node and restore that backup before clients return.",
+        "- So will Config versions. Restart the programs that watch a Config.",
     ]
     if survivor.doubtful:
         lines += [

@@ -89,7 +89,12 @@ class Config(Machine):
     @read(waits=True)
     def newer(self, version: int = 0, wait: float | None = 0) -> News:
         """Returns the changes since `version`, waiting up to `wait` seconds for one."""
-        if version >= self.version:
+        # A watcher that is ahead may have seen changes that `recover` has lost. Their versions
+        # will be issued again, so it must start over. After a stale read, that only repeats values.
+        if version > self.version:
+            version = 0
+
+        if version == self.version:
             # This never returns. The read starts again after a change, or answers `otherwise`.
             self.wait(wait, otherwise=News(version, {}))
 

@@ -232,6 +232,12 @@ def test_watchers_are_told_what_changed_since_they_looked(run: Staged) -> None:
     assert run("config.newer", 7) == {"version": 8, "values": {"b": None}}
 
 
+def test_a_watcher_that_has_seen_lost_changes_starts_over(run: Staged) -> None:
+    assert run("config.newer", 4) == {"version": 0, "values": {}}
+    run("config.set", "a", "1")
+    assert run("config.newer", 4) == {"version": 1, "values": {"a": "1"}}
+
+
 def test_a_value_is_set_only_if_nobody_else_has(run: Staged) -> None:
     assert run("config.set", "a", "1", 0) == 1
     with pytest.raises(Changed, match="'a' is of version 1, not 0"):
