@@ -8,6 +8,8 @@ Those releases drew only odd ids.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from itertools import pairwise
 from random import Random
 
 
@@ -21,6 +23,6 @@ def recovered_cluster_id(rng: Random) -> int:
     return rng.randrange(2, 2**64, 2)
 
 
-def is_recovered(cluster: int) -> bool:
-    """Whether `recover` has made the cluster with this id."""
-    return cluster % 2 == 0
+def replaced_clusters(ancestors: Sequence[int], cluster: int) -> list[int]:
+    """Return those of a cluster's ancestors, given oldest first, that `recover` has replaced."""
+    return [parent for parent, child in pairwise([*ancestors, cluster]) if child % 2 == 0]

@@ -27,10 +27,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping
-from itertools import pairwise
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast._base.cluster_ids import is_recovered
+from pyraft_fast._base.cluster_ids import replaced_clusters
 from pyraft_fast._config.address import Address
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import TryAgain
@@ -57,7 +56,9 @@ class NodeIdentity(NamedTuple):
         if not isinstance(reply, dict) or not reply.get("cluster"):
             return None
         ancestors = tuple(reply.get("ancestors", ()))  # the oldest comes first
-        generations = pairwise([*ancestors, reply["group"]])
+        replaced = replaced_clusters(
+            [int(one, 16) for one in ancestors], int(reply["group"] or "0", 16)
+        )
         return cls(
             cluster=reply["cluster"],
             group=reply["group"],
@@ -65,7 +66,7 @@ class NodeIdentity(NamedTuple):
             member_count=reply["members"],
             is_serving=bool(reply["serving"]),
             ancestors=ancestors,
-            replaced=tuple(parent for parent, child in generations if is_recovered(int(child, 16))),
+            replaced=tuple(f"{one:016x}" for one in replaced),
         )
 
     @classmethod

@@ -72,6 +72,11 @@ class SimHost:
         self.service = service
 
     @property
+    def engine(self) -> Any:
+        """Groups read an engine's `members`, which are those of the applier."""
+        return self.service.shard.applier
+
+    @property
     def random(self) -> Any:
         applier = self.service.shard.applier
         other = self.machine.simulation.diverging.other_random(self.machine, applier.index)

@@ -28,6 +28,7 @@ from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.siblings import Siblings, is_launched
 from pyraft_fast._server.sharding.state import FIRST, State
+from pyraft_fast._server.sharding.topology import ListingUpdate
 from pyraft_fast._server.sharding.trust import ADVICE, Trust
 from pyraft_fast.errors import SURELY_NOT, CommandError, ConfigError, RaftException, Uncertain
 from pyraft_fast.future import Future
@@ -161,7 +162,9 @@ class Agent:
         listing = listing_of(self.replica, state.token)
         listed = state.directory.groups.get(state.number)
         if listed is not None and listed.members != listing.members:
-            self._start("update", partial(self.links.call, FIRST, "update", state.number, listing))
+            raft_cluster = self.replica.host.engine.members.cluster
+            update = ListingUpdate(listing.token, listing.members, raft_cluster=raft_cluster)
+            self._start("update", partial(self.links.call, FIRST, "update", state.number, update))
         for group, report in self._router.topology.reports.items():
             if report.is_serving and report.version > state.directory.version:
                 self._start("pull", partial(pull, group))

@@ -6,6 +6,7 @@ import asyncio
 from functools import lru_cache
 from typing import Final
 
+from pyraft_fast._base.cluster_ids import replaced_clusters
 from pyraft_fast._base.limits import MEMBERS_MAX
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down
@@ -14,7 +15,7 @@ from pyraft_fast._server.sharding.links import Links, Unlisted
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, GroupMember, Listing
 from pyraft_fast._server.sharding.topology import Report
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import ClusterDown, RaftException
 
 STOPPING_ADVICE: Final = (
     "Under --groups, restart the hosts one at a time with a lower number, because stopping a "
@@ -64,6 +65,9 @@ class Gossip:
         claims, version = self._topology.claims, state.directory.version
         report = Report(members, replica.is_current, down, claims, version, self._commands)
         report.script_steps = base_steps(replica.router.store.databases)
+        membership = replica.host.engine.members
+        report.raft_cluster = membership.cluster
+        report.replaced = replaced_clusters(membership.ancestors, membership.cluster)
         self._receive(state.number, report)
         return report
 
@@ -73,6 +77,13 @@ class Gossip:
         if is_awaited:
             self._replica.loop.call_soon(self._replica.resume_clients)
 
+    async def poll(self, group: int) -> None:
+        """Ask a group for a report, and update the map with it. Raises RaftException."""
+        report = await self._links.call(group, "report", kind=Report, seconds=ANSWER_SECONDS)
+        if self._topology.is_replaced(group, report.raft_cluster):
+            raise ClusterDown(f"group {group}: a node that `recover` has replaced is running again")
+        self._receive(group, report)
+
     async def follow(self, group: int) -> None:
         """Poll a group for as long as it is in the directory."""
         replica, topology = self._replica, self._topology
@@ -80,9 +91,7 @@ class Gossip:
         while group in topology.reports and not replica.is_stopped:
             pause = POLL_SECONDS
             try:
-                report = await self._links.call(
-                    group, "report", kind=Report, seconds=ANSWER_SECONDS
-                )
+                await self.poll(group)
             except RaftException as error:
                 is_unlisted = isinstance(error, Unlisted)
                 if replica.loop.time() - received_at < DOWN_SECONDS:
@@ -99,6 +108,5 @@ class Gossip:
                         f"this group has been removed from the cluster. {STOPPING_ADVICE}"
                     )
             else:
-                self._receive(group, report)
                 received_at = replica.loop.time()
             await asyncio.sleep(pause)

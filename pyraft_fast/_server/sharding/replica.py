@@ -10,7 +10,7 @@ from threading import RLock
 from typing import Any, Protocol
 
 from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
-from pyraft_fast._commands.admin.host import AdminHost, TableOwner
+from pyraft_fast._commands.admin.host import AdminHost, LogSource, TableOwner
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.sharding.codec import encode
@@ -18,6 +18,26 @@ from pyraft_fast._server.sharding.router import Router
 from pyraft_fast._server.sharding.state import ENTRY
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future, run_serving_callback
+
+
+class ClusterIds(Protocol):
+    """The part of a membership that identifies a Raft cluster."""
+
+    @property
+    def cluster(self) -> int:
+        """Its own id."""
+
+    @property
+    def ancestors(self) -> tuple[int, ...]:
+        """The clusters that it was made from, with its parent last."""
+
+
+class ReplicaEngine(LogSource, Protocol):
+    """The parts of a node's engine that this package uses."""
+
+    @property
+    def members(self) -> ClusterIds:
+        """The membership as of the last applied entry."""
 
 
 class ReplicaHost(AdminHost, Protocol):
@@ -30,6 +50,10 @@ class ReplicaHost(AdminHost, Protocol):
     @property
     def worker_map(self) -> Mapping[int, TableOwner]:
         """The workers by offset; 0 is the main one."""
+
+    @property
+    def engine(self) -> ReplicaEngine:
+        """Runs the node."""
 
     def log_info(self, msg: str) -> None: ...
     def log_error(self, msg: str) -> None: ...

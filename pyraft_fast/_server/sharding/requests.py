@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any, Final
 
 from pyraft_fast._base.refusals import NotListed
@@ -21,7 +22,7 @@ from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.shared import SharedState
 from pyraft_fast._server.sharding.slots import ALL, Slots
 from pyraft_fast._server.sharding.state import FIRST, Attempt, Claim, Listing, Number
-from pyraft_fast._server.sharding.topology import Report
+from pyraft_fast._server.sharding.topology import ListingUpdate, Report
 from pyraft_fast.errors import CommandError, OutOfMemory, RaftException, TryAgain, Uncertain
 
 MEMORY_SHARE_MAX: Final = 0.9  # arriving keys cannot be evicted, and would push out all others
@@ -136,8 +137,17 @@ class GroupRequest:
         await self._replica.log("register", number, listing, True)
         return await self.do_shared()
 
-    async def do_update(self, number: Number, listing: Listing) -> None:
-        await self._replica.log("register", number, listing, False)
+    async def do_update(self, number: Number, update: ListingUpdate) -> None:
+        """List a group's new members, unless the sender was replaced by a group that answers."""
+        topology = self._router.topology
+        if number in topology.awaited:  # we have no report yet, as after a start
+            with contextlib.suppress(RaftException):
+                await self._gossip.poll(number)
+
+        # If the recovered group has fallen silent, the operator may have gone back to the old one.
+        if topology.is_replaced(number, update.raft_cluster) and number not in topology.lost:
+            raise CommandError(f"`recover` has replaced these nodes of group {number}; stop them")
+        await self._replica.log("register", number, Listing(update.token, update.members), False)
 
     async def do_close(self) -> None:
         await self._replica.log("close")

@@ -2,6 +2,10 @@
 
 The map is a hint, and differs from node to node. It chooses where a client is sent, but never
 whether a command runs.
+
+`recover` gives a group a new Raft cluster, but the group keeps its token. So its lost hosts still
+pass for it if they come back. A report names the Raft clusters that its sender has replaced, and
+we take no addresses from those.
 """
 
 from __future__ import annotations
@@ -27,6 +31,14 @@ class Report(Struct):
     version: int = 0  # of its shared state
     commands: list[str] = field(default_factory=list)  # of its typed machines
     script_steps: int = 0  # see `shared.adopt_script_steps`
+    raft_cluster: int = 0  # the id; release 0.9 sends none
+    replaced: list[int] = field(default_factory=list)  # the ids that `recover` has given up
+
+
+class ListingUpdate(Listing):
+    """A group's request to be listed with other members."""
+
+    raft_cluster: int = 0  # as in a `Report`
 
 
 class Topology:
@@ -68,6 +80,10 @@ class Topology:
             return True
         has_changed = known.members != listing.members
         return has_changed and self.reports[number].members[0] not in listing.members
+
+    def is_replaced(self, number: int, raft_cluster: int) -> bool:
+        """Whether a group's last report says that `recover` has replaced this Raft cluster."""
+        return number in self.reports and raft_cluster in self.reports[number].replaced
 
     def receive(self, number: int, report: Report) -> None:
         """Take in a group's report."""

@@ -1,0 +1,49 @@
+"""Lost hosts that come back after `recover` get into neither the directory nor the map."""
+
+import asyncio
+from unittest.mock import AsyncMock, MagicMock, Mock
+
+import pytest
+
+from pyraft_fast._server.sharding.codec import decode, encode
+from pyraft_fast._server.sharding.gossip import Gossip
+from pyraft_fast._server.sharding.requests import GroupRequest
+from pyraft_fast._server.sharding.state import Directory, GroupMember, Listing, State
+from pyraft_fast._server.sharding.topology import ListingUpdate, Report, Topology
+from pyraft_fast.errors import ClusterDown, CommandError
+
+LOST, SURVIVOR = [GroupMember("1", "127.0.0.1:5012")], [GroupMember("3", "127.0.0.1:5032")]
+OLD, RECOVERED = Report(LOST, raft_cluster=7), Report(SURVIVOR, raft_cluster=8, replaced=[7])
+UPDATE = ListingUpdate("token", LOST, raft_cluster=7)
+
+
+def started(*reports: Report) -> tuple[MagicMock, Gossip]:
+    """A node of group 0 whose polls of group 1 will get these reports."""
+    replica = MagicMock(log=AsyncMock())
+    replica.router.topology = Topology()
+    replica.router.topology.follow(State(0, "first", Directory(1, {1: Listing("token", SURVIVOR)})))
+    return replica, Gossip(replica, Mock(call=AsyncMock(side_effect=reports)))
+
+
+def test_the_old_members_are_not_listed_while_the_recovered_group_answers() -> None:
+    replica, gossip = started(RECOVERED)
+    request = GroupRequest(replica, Mock(), gossip, "token")
+    with pytest.raises(CommandError, match="has replaced"):
+        asyncio.run(request.do_update(1, UPDATE))
+
+    replica.router.topology.lost.add(1)
+    asyncio.run(request.do_update(1, UPDATE))
+    replica.log.assert_awaited_once_with("register", 1, Listing("token", LOST), False)
+
+
+def test_a_report_of_the_old_members_does_not_change_the_map() -> None:
+    replica, gossip = started(RECOVERED, OLD)
+    asyncio.run(gossip.poll(1))
+    with pytest.raises(ClusterDown, match="has replaced"):
+        asyncio.run(gossip.poll(1))
+    assert replica.router.topology.reports[1].members == SURVIVOR
+
+
+def test_updates_are_understood_by_and_from_earlier_releases() -> None:
+    assert decode(encode(UPDATE), Listing) == Listing("token", LOST)
+    assert decode(encode(Listing("token", LOST)), ListingUpdate) == ListingUpdate("token", LOST)
