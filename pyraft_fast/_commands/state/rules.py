@@ -163,6 +163,7 @@ TAGGED_SCALARS: Final = 10  # handlers can store decimals, dates, UUIDs and long
 HELD_CONTAINERS: Final = 10
 SAVED_ALIASES: Final = 10  # a part that awaits its full check stays shared in a snapshot
 LIVE_ITERATORS: Final = 10  # a loop over a deque or a set follows the changes to it
+LAZY_EXTENDS: Final = 10  # `extend` and `+=` add each element to a list before they take the next
 TYPED_NUMBERS: Final = 10  # INCR, HINCRBY and the like keep the type of a handler's number
 RECORD_ARGUMENTS: Final = 10  # `node.call` takes a record as an element or as a field's value
 DISTINCT_STREAMS: Final = 10  # no two commands get the same random numbers

@@ -11,8 +11,10 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, SupportsIndex
 
+from pyraft_fast._commands.state.rules import LAZY_EXTENDS
 from pyraft_fast._commands.types.sets import in_order
 from pyraft_fast._native._elements import ListIterator, between
+from pyraft_fast._native._entry_level import entry_allows
 
 _get = deque.__getitem__
 _set = deque.__setitem__
@@ -38,6 +40,14 @@ class RedisList(deque):  # type: ignore[type-arg]
         """Prepend the elements of `iterable` one by one, as a deque does."""
         is_set = isinstance(iterable, (set, frozenset))
         super().extendleft(in_order(iterable) if is_set else iterable)
+
+    def _elements_to_add(self, iterable: Iterable[object]) -> Iterable[object]:
+        """Sort a set, and copy this list itself, but do not run a generator ahead.
+
+        In `jobs += (job for job in new if job not in jobs)`, each test must see the earlier jobs.
+        """
+        needs_copy = iterable is self or isinstance(iterable, (set, frozenset))
+        return in_order(iterable) if needs_copy or not entry_allows(LAZY_EXTENDS) else iterable
 
     def __iter__(self) -> Iterator[Any]:
         return ListIterator(self, deque.__iter__(self), 1)
@@ -109,7 +119,7 @@ class RedisList(deque):  # type: ignore[type-arg]
         return other + list(self) if isinstance(other, list) else NotImplemented
 
     def __iadd__(self, other: Iterable[object]) -> RedisList:  # type: ignore[misc]
-        self.extend(in_order(other))
+        self.extend(self._elements_to_add(other))
         return self
 
     def __mul__(self, times: SupportsIndex) -> RedisList:

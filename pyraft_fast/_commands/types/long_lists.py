@@ -18,7 +18,6 @@ from typing import Any, SupportsIndex
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.types.lists import RedisList
-from pyraft_fast._commands.types.sets import in_order
 from pyraft_fast._native._elements import (
     ListIterator,
     Middle,
@@ -95,7 +94,7 @@ class LongList(RedisList):
 
     def extend(self, iterable: Iterable[object]) -> None:
         """Append the elements of `iterable`."""
-        _extend(self, in_order(iterable))
+        _extend(self, self._elements_to_add(iterable))
         if _size(self) >= 2 * self.middle.block_size:
             self.pack_last()
 
@@ -115,7 +114,7 @@ class LongList(RedisList):
 
     def extendleft(self, iterable: Iterable[object]) -> None:
         """Prepend the elements of `iterable` one by one, as a deque does."""
-        for value in in_order(iterable):
+        for value in self._elements_to_add(iterable):
             self.push_first(value)
 
     def open_first(self) -> bool:
