@@ -161,6 +161,7 @@ TAGGED_SCALARS: Final = 10  # handlers can store decimals, dates, UUIDs and long
 # Built-in commands do not replace a list that the running handler has fetched, but change it in
 # place. If they move a value or element that awaits its check for faults, the new key is checked.
 HELD_CONTAINERS: Final = 10
+STALE_ASSIGNMENTS: Final = 10  # a handler fails if it assigns a container over its replacement
 SAVED_ALIASES: Final = 10  # a part that awaits its full check stays shared in a snapshot
 LIVE_ITERATORS: Final = 10  # a loop over a deque or a set follows the changes to it
 LAZY_EXTENDS: Final = 10  # `extend` and `+=` add each element to a list before they take the next

@@ -1,6 +1,6 @@
 """The form in which a container is stored must not silently change what a handler does."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 
@@ -40,3 +40,25 @@ def test_only_old_levels_run_a_generator_ahead(method, level, count):
     finally:
         end_entry()
     assert len(jobs) == count
+
+
+@pytest.mark.parametrize(
+    ("value", "steps", "is_lost"),
+    [
+        ({"a": "1"}, "hexpire k 60 fields 1 a, assign", True),
+        ({"a": "1"}, "hexpire k 60 fields 1 a, assign, hset k b 2", True),
+        ({"a": "1"}, "hdel k a, hset k b 2, assign", True),
+        (["a"], "lpop k, rpush k b, assign", True),
+        ({"a": "1"}, "assign, hexpire k 60 fields 1 a, hset k b 2", False),
+        ({"a": "1"}, "hdel k a, assign, hset k b 2, assign", False),
+        (["a"], "lpop k, assign, rpush k b, assign", False),
+        (["a"], "lpop k, rpush k b, lpop k, assign", False),
+    ],
+)
+def test_assigning_a_container_over_its_replacement_is_an_error(cluster, value, steps, is_lost):
+    cluster.write(f"data['k'] = {value}")
+    body = "held = data['k']"
+    for step in steps.split(", "):
+        body += "; data['k'] = held" if step == "assign" else f"; node.call(*{step.split()})"
+    with pytest.raises(RuntimeError, match="has undone") if is_lost else nullcontext():
+        cluster.write(body)
