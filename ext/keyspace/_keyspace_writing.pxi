@@ -127,7 +127,7 @@ cdef class StoredContainers:
                 self.fetch(key, value)
                 return value
             if has_field_ttls(value):
-                value = self.without_field_ttls(value)
+                value = self.without_field_ttls(key, value)
 
             # In `data[new] = data.pop(old)`, the container only moves, and need not be walked now.
             is_new = value is not self.taken
@@ -147,12 +147,15 @@ cdef class StoredContainers:
         # The slow path raises the error, unless the value is a str that it can make storable.
         return self.checker.settle(key, value)
 
-    cdef object without_field_ttls(self, object fields):
+    cdef object without_field_ttls(self, object key, object fields):
         """Return a hash without its fields' deadlines, for a handler that assigns it to a key.
 
         A hash that the handler has just popped is changed in place, since it may go on using it.
         """
-        if self.tracks_holds and fields is self.taken:
+        cdef bint is_in_place = self.tracks_holds and fields is self.taken
+        if not is_in_place or len(fields.field_deadlines):
+            self.checker.warn_of_assigned_hash(key)
+        if is_in_place:
             fields.persist(fields)  # removes the deadlines of all its fields
             return fields
         return dict(fields)

@@ -17,6 +17,11 @@ DROPPED_EXPIRY: Final = (
     "assigned to a key that had a deadline, so that key will never expire. To keep the deadline, "
     "write node.data.set(key, value, keep_expiry=True); to remove it, pass keep_expiry=False"
 )
+ASSIGNED_HASH: Final = (
+    "assigned a hash whose fields have had deadlines to {0}. Its fields do not expire there, and "
+    "later changes to the old object may not be stored. Move it with node.call('rename', old, "
+    "new), or assign dict(fields) for a copy without deadlines"
+)
 DURATION_AS_DEADLINE: Final = (
     "set a deadline of {0} seconds after the start of 1970, so the key expires at once. For a "
     "duration, write node.set_ttl(key, node.now() + {0})"

@@ -62,3 +62,24 @@ def test_assigning_a_container_over_its_replacement_is_an_error(cluster, value, 
         body += "; data['k'] = held" if step == "assign" else f"; node.call(*{step.split()})"
     with pytest.raises(RuntimeError, match="has undone") if is_lost else nullcontext():
         cluster.write(body)
+
+
+@pytest.mark.parametrize(
+    ("move", "warns"),
+    [
+        ("data['new'] = data['old']; del data['old']", True),
+        ("data['new'] = data.pop('old')", True),
+        ("data.update(new=data['old'])", True),
+        ("data.setdefault('new', data['old'])", True),
+        ("del data['old']['a']; data['new'] = data['old']", True),
+        ("del data['old']['a']; data['new'] = data.pop('old')", False),
+        ("data['old'] = data['old']", False),
+        ("data['new'] = dict(data['old'])", False),
+        ("node.call('rename', 'old', 'new')", False),
+    ],
+)
+def test_a_hash_that_is_copied_or_loses_its_deadlines_is_reported(cluster, caplog, move, warns):
+    cluster.send("hset", "old", "a", 1, "b", 2)
+    cluster.send("hexpire", "old", 600, "fields", 1, "a")
+    cluster.write(move)
+    assert ("handler 'write' assigned a hash" in caplog.text) == warns
