@@ -261,6 +261,7 @@ class FullCheck:
     digest: Final[int]
     values: Final[int]
     has_unstorable: Final[bool]
+    has_enums: Final[bool]
 
     def __init__(self, data: Keyspace, key: Any, values_max: int, /) -> None: ...
 

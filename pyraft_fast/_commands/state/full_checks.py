@@ -24,7 +24,7 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._commands.state.copies import copy_other
-from pyraft_fast._commands.state.handler_warnings import SHARED_PART, HandlerWarnings
+from pyraft_fast._commands.state.handler_warnings import LATE_ENUM, SHARED_PART, HandlerWarnings
 from pyraft_fast._commands.state.interfaces import Database, Key
 from pyraft_fast._commands.state.pruning import prune_value, with_texts
 from pyraft_fast._commands.state.unstorable import SHOWN_MAX, snapshot_fault
@@ -100,12 +100,16 @@ class FullChecks:
         elif check.values > VALUES_MAX:
             self._warn_of_size(name)
 
+        only_handler = handlers[0] if len(handlers) == 1 else None
+        if check.has_enums:
+            self._warnings.warn(only_handler, LATE_ENUM, name)
+
         # A list or dict that is stored in two places becomes two here, at the same entry on all
         # nodes. `surveys` is true from the level that does so, `rules.SEPARATE_PARTS`. A value
         # within the limit has no cycle, which `separate_shared` requires.
         separates = store.tracker.stored.surveys and check.values <= VALUES_MAX
         if separates and separate_shared(store.data, key, copy_other):
-            self._warnings.warn(handlers[0] if len(handlers) == 1 else None, SHARED_PART, name)
+            self._warnings.warn(only_handler, SHARED_PART, name)
 
         self.cost += cost
         self.note_fault(store, key, fault)

@@ -46,6 +46,10 @@ SHARED_PART: Final = (
     "has used {0}, in which a list or dict was also held elsewhere. It is a copy now, but a change "
     "in the last moments may have reached both places. Store copy.deepcopy(part) instead"
 )
+LATE_ENUM: Final = (
+    "has used {0}, which held a member of an enum. In a large container, the node does not replace "
+    "a member with its value at once, so a handler may read either. Store member.value instead"
+)
 # The handler has called the Python function of a built-in command directly, without `node.call`.
 # That function has stored a deque in place of a plain list, which the handler still holds.
 REPLACED_LIST: Final = (

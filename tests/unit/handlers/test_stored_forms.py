@@ -1,12 +1,13 @@
 """The form in which a container is stored must not silently change what a handler does."""
 
 from contextlib import nullcontext, suppress
+from enum import Enum
 
 import pytest
 
 from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._native._entry_level import begin_entry, end_entry
-from tests.unit.handlers.running import NOT_COMPARED
+from tests.unit.handlers.running import NOT_COMPARED, running
 
 pytestmark = NOT_COMPARED
 
@@ -83,3 +84,17 @@ def test_a_hash_that_is_copied_or_loses_its_deadlines_is_reported(cluster, caplo
     cluster.send("hexpire", "old", 600, "fields", 1, "a")
     cluster.write(move)
     assert ("handler 'write' assigned a hash" in caplog.text) == warns
+
+
+class State(str, Enum):
+    PAID = "paid"
+
+
+@pytest.mark.parametrize(("count", "warns"), [(1000, False), (1100, True)])
+def test_a_member_of_an_enum_that_outlasts_its_handler_is_reported(caplog, count, warns):
+    with running(State=State) as cluster:
+        cluster.write(f"data['orders'] = [dict(state='new') for _ in range({count})]")
+        cluster.write("data['orders'][5]['state'] = State.PAID")
+        cluster.pass_time(2)
+        assert cluster.get("str(data['orders'][5]['state'])") == "paid"
+    assert ("key 'orders', which held a member of an enum" in caplog.text) == warns
