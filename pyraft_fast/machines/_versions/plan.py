@@ -52,6 +52,15 @@ class Plan:
         """Whether anything is stored for a field of the old version."""
         return field in self.old_entry.schema and self.lineage.holds(field, self.old_entry.schema)
 
+    def _has_data(self, field: str) -> bool:
+        """Whether anything is stored under a field's name, even if the catalog lacks it."""
+        databases = self.lineage.transaction.databases
+        is_single_value = field in databases.enter(self.lineage.name).data
+        store_name = self.store_name(field)
+        return is_single_value or (
+            store_name in databases and bool(databases.enter(store_name).data)
+        )
+
     def kept_fields(self) -> list[str]:
         """The fields that the new class takes over as they are."""
         names = sorted(self.old_entry.schema.keys() - self.release.migrated)
@@ -99,11 +108,15 @@ class Plan:
         """Raise CommandError if nothing shows that this class was written for the stored data.
 
         After the switch, programs delete the old class and their converters. If an older backup
-        then meets that class, an empty migration would turn 100 euros into 100 cents. A class
-        that still has a migration may omit `earlier`, because published manuals allow that.
+        then meets that class, its 100 euros would become 100 cents. A `migrate` or a `drops` may
+        have outlived the converters, so it does not show that the migration is whole.
+
+        Without the old class, we therefore ask for a step that names a stored field: a converter,
+        or the drop of a whole field, which published manuals show without `earlier`.
         """
-        has_migration = self.converters or self.drops or self.release.dropped or self.runs_migrate
-        if has_migration or self.old_version in self.lineage.releases:
+        if self.old_version in self.lineage.releases or self.converters:
+            return
+        if any(name in self.old_entry.schema or self._has_data(name) for name in self.drops):
             return
         version = self.release.version
         stores = stores_of(self.lineage.transaction.databases, self.lineage.name)
@@ -111,8 +124,8 @@ class Plan:
         if any(name != VERSION for store in stores for name in dict.keys(store.data)):
             raise CommandError(
                 f"the data have version {self.old_version}, but this program has neither that "
-                f"class nor a migration. Deploy the release that introduced version {version} "
-                "first. If the data need no change, name the old class in earlier=[...]"
+                f"class nor a converter. Deploy the release that introduced version {version} "
+                "first. If the data need no converter, name the old class in earlier=[...]"
             )
 
     def _check_unclaimed_converters(self) -> None:

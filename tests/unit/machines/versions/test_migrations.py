@@ -84,7 +84,8 @@ def without_legacy(old: OldTicket) -> Ticket:
 @pytest.mark.parametrize("is_dict", [True, False])
 def test_removing_a_field_of_a_record_never_deletes_the_records(is_dict: bool) -> None:
     def migrated(body: Any = (), **options: Any) -> Any:
-        kind = machine({"t": dict[str, Ticket] if is_dict else Ticket}, body, version=2, **options)
+        fields = {"t": dict[str, Ticket] if is_dict else Ticket}
+        kind = machine(fields, body, version=2, earlier=[old.lineage.newest.shape.kind], **options)
         return Bench(kind, before=old).migrate()(lambda m: m.t.get("a") if is_dict else m.t)
 
     def discard(self: Any, version: int) -> None:
@@ -93,9 +94,7 @@ def test_removing_a_field_of_a_record_never_deletes_the_records(is_dict: bool) -
     old = Bench(machine({"t": dict[str, OldTicket] if is_dict else OldTicket})).migrate()
     old(lambda m: setattr(m, "t", {"a": OldTicket("jam")} if is_dict else OldTicket("jam")))
     path = "t[].legacy" if is_dict else "t.legacy"
-    assert (
-        migrated(earlier=[old.lineage.newest.shape.kind]) == migrated(drops=[path]) == Ticket("jam")
-    )
+    assert migrated() == migrated(drops=[path]) == Ticket("jam")
     with pytest.raises(CommandError, match=r"would delete all of t, not just t(\[\])?.legacy"):
         migrated(drops=["t"])
     assert migrated({"step": converts("t")(without_legacy)}) == Ticket("jam")
