@@ -26,6 +26,7 @@ from pyraft_fast.machines._versions.migration_job import MigrationJob
 from pyraft_fast.machines._versions.problems import Problem, failure_text
 from pyraft_fast.machines._versions.recording import is_recorded, record
 from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.renames import early_drop_warning
 from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
 
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
@@ -181,8 +182,18 @@ class MigrationDriver:
 
     def _due_for_shared(self, release: Release) -> Job | None:
         if not is_recorded(self._lineage, release):
-            return self.context.update_entry(**record(self._lineage, release))
+            return self._record(release)
         return self._completions.due(release)
+
+    def _record(self, release: Release) -> Job:
+        """Record a shared class. Its `drops` then take effect, so save data that may be needed."""
+        lineage, context = self._lineage, self.context
+        if warning := early_drop_warning(lineage, release):
+            backup = yield from context.back_up(f"drops{lineage.entry.serial}", is_small=False)
+            context.cluster.host.log_warn(f"{warning}. The snapshot from before is {backup}")
+            if not context.is_shared(release):
+                raise TryAgain
+        yield from context.update_entry(**record(lineage, release))
 
     def _due_migration(self) -> Job | None:
         entry, release = self._lineage.entry, self._lineage.next

@@ -162,10 +162,10 @@ class JobContext:
 
     # The disk
 
-    def back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:
-        """Write a snapshot to go back to, and return where it is."""
+    def back_up(self, occasion: str, is_small: bool) -> Generator[float, None, str]:
+        """Write a snapshot to go back to, and return where it is. Its name includes `occasion`."""
         nid = self.cluster.host.nid
-        name = f"before-{self.lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
+        name = f"before-{self.lineage.name}-{occasion}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self.cluster.folder, name))
 
         # A sole node that restarts with a new version has only callers of that version. It accepts

@@ -139,7 +139,7 @@ class LocalContext(JobContext):
         """Call the program's code directly, without a node's time limit."""
         return function()
 
-    def back_up(self, release: Release, is_small: bool) -> Generator[float, None, str]:
+    def back_up(self, occasion: str, is_small: bool) -> Generator[float, None, str]:
         """Write no backup. The `yield` makes this a generator, as jobs expect."""
         yield 0.0
         return ""

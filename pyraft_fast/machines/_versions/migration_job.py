@@ -73,7 +73,7 @@ class MigrationJob:
         if self._rendezvous.has_dependents():
             yield from self._context.in_child(release, self._migrate_all)
 
-        backup = yield from self._context.back_up(release, is_small)
+        backup = yield from self._context.back_up(f"v{release.version}", is_small)
         # The new class may rely on the versions that came with it, so its calls will wait for them.
         others = (other.lineage for other in self._rendezvous.others())
         needs = {other.name: other.newest.version for other in others if other.newest.version > 1}

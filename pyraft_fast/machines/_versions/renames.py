@@ -10,7 +10,8 @@ The program can settle the question in three ways:
 
 - `Stored(name="title")` on `headline` declares a rename, so no stored field is removed or added.
 - `Stored(name="headline")`, with the field's own name, declares that it is unrelated.
-- `drops` declares that the titles are no longer wanted.
+- `drops` declares that the titles are no longer wanted. That may have been written for other data
+  than these, so `early_drop_warning` still mentions it.
 """
 
 from __future__ import annotations
@@ -41,7 +42,8 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
     for lineage in lineages.values():
         release = _changed_release(lineage)
         if release is not None:
-            removed += _removed(lineage, release)
+            kept = (path for path in _removed(lineage, release) if path not in release.dropped)
+            removed += [f"{lineage.name}.{path}" for path in kept]
             added.update(_added(lineage, release))
 
     # The program may also have lost a whole machine. The catalog keeps its entry, so we would ask
@@ -64,6 +66,28 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
         "`drops`. To keep the data, declare the old field again where it was. Another machine can "
         "use it through `self.other`, and a migration can convert or copy it"
     ]
+
+
+def early_drop_warning(lineage: Lineage, release: Release) -> str:
+    """Return a warning if a class drops a field while it adds an unexplained one, or "".
+
+    Release 2 adds `cents` and fills it, and release 3 drops `euros`. On a backup of release 1, that
+    deletes the only prices. We cannot refuse it, because a release that replaces a field with an
+    unrelated one looks the same, and a published manual tells programs to do that.
+    """
+    if not release.dropped or release.schema == lineage.entry.schema:
+        return ""
+    dropped = [path for path in _removed(lineage, release) if path in release.dropped]
+    added = dict(_added(lineage, release))
+    if not (dropped and added):
+        return ""
+    example = min(added)
+    return (
+        f"this release deletes {_listed(dropped)} from {lineage.name}, but these data have never "
+        f"had {_listed([*added])}. If an earlier release fills the new fields from the old ones, "
+        "it must run first. If they are unrelated, say so for each new field, as in "
+        f"`{declaration_apart(example, added[example])}`{KEEP_LIMITS}"
+    )
 
 
 def _changed_release(lineage: Lineage) -> Release | None:
@@ -92,14 +116,12 @@ def _is_ready_made(release: Release) -> bool:
 
 
 def _removed(lineage: Lineage, release: Release) -> Iterator[str]:
-    """Yield the paths that the class no longer declares, and neither converts nor drops."""
+    """Yield the paths that the class no longer declares, unless its migration handles them."""
     entry = lineage.entry
     for field in entry.schema:
         if _is_migrated(lineage, release, field) or not lineage.holds(field, entry.schema):
             continue
-        for path in evolution_of(release, field, entry).removed:
-            if path not in release.dropped:
-                yield f"{lineage.name}.{path}"
+        yield from evolution_of(release, field, entry).removed
 
 
 def _added(lineage: Lineage, release: Release) -> Iterator[tuple[str, Type]]:

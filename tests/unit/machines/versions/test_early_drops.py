@@ -1,0 +1,70 @@
+"""The last release of "add, fill, drop" may meet data that have missed the one before."""
+
+from dataclasses import make_dataclass
+from typing import Annotated
+
+import pytest
+
+from pyraft_fast import Stored
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._versions.local import LocalContext
+from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import holding
+
+EUROS, CENTS = ("euros", int, 0), ("cents", int | None, None)
+
+
+def deployed(before, *fields, **options):
+    seat = make_dataclass("Seat", [*fields, ("note", str, "")])
+    return Bench(machine({"t": dict[str, seat]}, **options), before=before)
+
+
+def dropping(before, *fields):
+    return deployed(before, *fields, drops=["t[].euros"])
+
+
+@pytest.fixture
+def old():
+    seat = make_dataclass("Seat", [EUROS, ("note", str, "")])
+    return holding(seat, seat(9))
+
+
+@pytest.fixture
+def snapshots(monkeypatch):
+    """The stored seat at the time of each snapshot."""
+    saved = []
+
+    def back_up(context, occasion, is_small):
+        saved.append(context.lineage.newest.tables["t"].data["a"])
+        yield 0.0
+
+    monkeypatch.setattr(LocalContext, "back_up", back_up)
+    return saved
+
+
+def test_a_drop_beside_a_new_field_is_reported_and_its_data_are_saved(old, snapshots):
+    new = dropping(old, CENTS)
+    (warning,) = new.versions.warnings()
+    assert "deletes t[].euros from m, but these data have never had m.t[].cents" in warning
+
+    assert b"euros" not in new.migrate()(lambda m: m.t.data["a"])
+    assert [b"euros" in seat for seat in snapshots] == [True]
+    assert not new.versions.warnings()
+
+
+def test_other_drops_leave_no_copy(old, snapshots):
+    in_order = dropping(deployed(old, EUROS, CENTS).migrate(), CENTS)
+    unrelated = dropping(old, ("cents", Annotated[int, Stored(name="cents")], 0))
+    for new in (in_order, unrelated, dropping(old), dropping(None, CENTS)):
+        assert not new.versions.warnings()
+        new.migrate()
+    assert not snapshots
+
+
+def test_a_new_field_without_a_default_refuses_only_data_that_have_never_had_it(old):
+    with pytest.raises(CommandError, match="cents"):
+        dropping(old, ("cents", int | None)).migrate()
+
+    filled = deployed(old, EUROS, CENTS).migrate()
+    filled(lambda m: setattr(m.t["a"], "cents", 900))
+    assert dropping(filled, ("cents", int | None)).migrate()(lambda m: m.t["a"].cents) == 900
