@@ -36,10 +36,9 @@ class FieldMigration(NamedTuple):
     # takes that for a forgotten `return`, and fails.
     returns_record: bool
 
-    # The names of the fields in the new type's records. It is empty here, and `_versions` sets it.
-    # Old data may already have such a field although `old` does not declare it, because another
-    # release has written it. The conversion must not lose that field.
-    kept: frozenset[str] = frozenset()
+    # The path of the converted values, such as "orders[]". `_versions` sets it if the conversion
+    # must not lose a stored field that `old` lacks, and names it in that refusal.
+    checked_path: str = ""
 
 
 def field_migrations(

@@ -50,7 +50,7 @@ def converted(
         new = form.keep(
             converter.function(converter.old.fetch(stored, notes)), None, has_limits=True
         )
-        if notes.has_unknown and converter.kept:
+        if notes.has_unknown and converter.checked_path:
             _check_kept(converter, form.traits.dropped, stored, new)
         return new
     except (MemoryError, Interrupted):
@@ -63,39 +63,40 @@ def converted(
 
 
 def _check_kept(converter: FieldMigration, drops: Set[str], stored: bytes, new: Any) -> None:
-    """Raise TypeError if the converter has lost a stored field that only the new class declares.
+    """Raise TypeError if the converter has lost a stored field that `drops` does not name.
 
-    During the rollout, a new caller may pass an `Order` with a `note` to the old class, which
-    stores the note as an unknown field. A converter that takes the old `Order` never sees it.
-    `converter.kept` has the names of the new type's fields.
+    An `Order` may have a `note` from a newer caller, or from a release that only some nodes have
+    had. The catalog knows of neither, and a converter that takes the old `Order` never sees it.
     """
     before = decode(stored)
-    # For each stored record: the fields that the old class lacks and the new one declares, except
-    # those that `drops` names.
     unseen = {}
     for record in records_in(converter.old.codec, before, converter.old.fetch(stored)):
-        kept = converter.kept - record.undeclared_at(drops)
-        unseen[id(record.data)] = kept & record.unknown.keys()
+        names = record.unknown.keys() - record.undeclared_at(drops)
+        unseen[id(record.data)] = {name: f"{record.path}.{name}" for name in names}
     lost = {*_changed_fields(before, decode(new) if type(new) is bytes else new, unseen)}
     if lost:
+        path = converter.checked_path + min(lost)
+        name = path.rpartition(".")[2]
         raise TypeError(
-            f"a newer caller has stored {min(lost)!r}, which its parameter's type lacks; "
-            "declare it there with a default, and pass it on"
+            f"another release has stored {name!r}, which its parameter's type lacks; "
+            f"declare it there with a default and pass it on, or delete it with drops=[{path!r}]"
         )
 
 
-def _changed_fields(before: Any, after: Any, names: Mapping[int, Set[str]]) -> Iterator[str]:
-    """Yield those of the fields in `names` that differ or are gone in `after`.
+def _changed_fields(
+    before: Any, after: Any, paths: Mapping[int, Mapping[Any, str]]
+) -> Iterator[str]:
+    """Yield those of `paths` whose fields differ or are gone in `after`.
 
-    `names` maps the `id` of each record's dict within `before` to the fields to compare there.
+    `paths` has the fields to compare, by the `id` of their record's data in `before` and by name.
     Records are paired by key or position, so a field also counts as gone if its record has moved.
     """
     later = _children_of(after)
     for key, child in _children_of(before).items():
-        if key not in names.get(id(before), ()):
-            yield from _changed_fields(child, later.get(key), names)
+        if key not in paths.get(id(before), ()):
+            yield from _changed_fields(child, later.get(key), paths)
         elif repr(child) != repr(later.get(key)):  # NaN equals nothing
-            yield key
+            yield paths[id(before)][key]
 
 
 def _children_of(data: Any) -> dict[Any, Any]:
@@ -174,9 +175,8 @@ def checked_converter(release: Release, field: str, entry: CatalogEntry) -> Fiel
     # If the return annotation is a record, None can only be a mistake.
     if converter.returns_record:
         function = _refusing_none(function)
-    # `_check_kept` uses these names to find stored fields that only the new type declares.
-    kept = frozenset(form.traits.field_names)
-    return converter._replace(function=like_a_command(decimals, function), kept=kept)
+    path = field if table is None else f"{field}[]"
+    return converter._replace(function=like_a_command(decimals, function), checked_path=path)
 
 
 def _checking_timers(

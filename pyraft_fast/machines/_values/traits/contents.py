@@ -9,7 +9,6 @@ from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar
 from pyraft_fast.machines._values.foreign import Foreign
-from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 
 
@@ -46,8 +45,6 @@ class TypeContents:
         foreign_classes = {cls for codec in self.foreign for cls in codec.classes}
         self.all_classes = {*self.classes, *foreign_classes}
         self.has_records = bool(self.all_classes)
-        self.field_names = {field.stored_name for field in self.fields}
-        self.field_names.update(*map(names_by_alias, foreign_classes))
 
         # For `subject: Annotated[str, Stored(name="title")]`, this maps "title" to "subject".
         self.stated = {field.stored_name: field.own_name for field in self.fields if field.own_name}
