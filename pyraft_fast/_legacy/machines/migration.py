@@ -5,6 +5,7 @@ from __future__ import annotations
 from decimal import getcontext
 
 from pyraft_fast._legacy.machines.conversion import begin_conversion
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._state.migrate_signals import TooManyItems
 from pyraft_fast.machines._versions.converters import converted, like_a_command
@@ -19,7 +20,9 @@ def replay_switch(plan: Plan, items_max: int) -> None:
     Raises CommandError, or TooManyItems beyond `items_max` unless that is 0.
     """
     release, transaction = plan.release, plan.lineage.transaction
-    plan.check_targets()
+    for name, converter in plan.converters.items():
+        if converter.source != name and plan.holds(name):
+            raise CommandError(f"converting {converter.source} would overwrite the data in {name}")
     swap_renamed(plan)
     for name in plan.converters.keys() & release.tables.keys():
         begin_conversion(release.tables[name], plan.converters[name])

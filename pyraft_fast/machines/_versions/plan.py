@@ -92,7 +92,7 @@ class Plan:
             for name in self.converters:
                 self._check_converter(name)
         self._check_drops()
-        self.check_targets()
+        self._check_targets()
 
     def _check_source(self) -> None:
         """Refuse a stored version that is neither the previous one nor listed in `earlier`."""
@@ -250,15 +250,17 @@ class Plan:
                     f"Write drops=[{min(old - new)!r}] instead"
                 )
 
-    def check_targets(self) -> None:
-        """Raise CommandError if a converter moves a field into one that has data.
+    def _check_targets(self) -> None:
+        """Refuse a converter that moves a field into one that has data.
 
-        `_legacy` calls this by itself when it replays a migration from an old log.
+        The catalog lacks the fields of a release that only some nodes have had, so we ask the
+        stores.
         """
         for name, converter in self.converters.items():
-            if converter.source != name and self.holds(name):
+            if converter.source != name and self._has_data(name):
                 raise CommandError(
-                    f"converting {converter.source} would overwrite the data in {name}"
+                    f"converting {converter.source} would overwrite the data in {name}; "
+                    "empty that field first, or give the new one another name"
                 )
 
 

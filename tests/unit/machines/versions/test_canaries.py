@@ -36,3 +36,15 @@ def test_a_converter_must_take_or_drop_a_canarys_field():
         migrated(Short)
     assert migrated(Long) == Long(1, "555")
     assert migrated(Short, drops=["t[].phone"]) == Short(1)
+
+
+@pytest.mark.parametrize(("kind", "value"), [(dict[str, int], {"a": 1}), (int, 1)])
+def test_a_converter_does_not_overwrite_a_field_that_a_canary_has_filled(kind, value):
+    def migrated(filled):
+        old = Bench(machine({"t": kind})).migrate()
+        old = after_canary(old, {"t": kind, "u": kind}, lambda m: setattr(m, filled, value))
+        return release(old, {"u": kind}, converter(int, "u", "t")).migrate()
+
+    with pytest.raises(CommandError, match="would overwrite the data in u"):
+        migrated(filled="u")
+    assert migrated(filled="t")(lambda m: m.u == value)
