@@ -71,6 +71,8 @@ class MachineRules:
         self.records_kinds = level >= rules.RECORDED_KINDS
         # The catalog has the class's `drops`, which shows that all nodes want those data deleted.
         self.records_drops = level >= rules.RECORDED_DROPS
+        # The catalog also has the new enum members of a class that only some nodes have.
+        self.reserves_enum_numbers = level >= rules.RESERVED_MEMBERS
         # The deadlines in `Leases` fields are extended while a migration refuses their renewals.
         self.extends_frozen_leases = level >= rules.FROZEN_LEASES
         # Even a write that every node runs is undone if it catches the exception of its `wait`.

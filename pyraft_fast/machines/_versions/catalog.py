@@ -67,7 +67,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     dropped: list[str] = []  # the paths in `drops` whose data have been deleted
     # Numbered enum members that a rollback has taken away. If REFUNDED = 4 is gone, orders may
     # still hold a 4, so a class that gives 4 to another member is refused. The key is a field, or
-    # "command()" for the arguments of timers.
+    # "command()" for the arguments of timers. A new member is also here during its rollout.
     withdrawn: dict[str, Labels] = {}
     # The labels of each command's arguments, on which waiting timers and older callers rely.
     calls: dict[str, Labels] = {}

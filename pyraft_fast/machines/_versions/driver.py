@@ -16,6 +16,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._output.development import is_program_outdated
 from pyraft_fast._output.unclaimed import cause_text
 from pyraft_fast.errors import CommandError, StorageError, TryAgain
@@ -24,10 +25,11 @@ from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.lineage import Job
 from pyraft_fast.machines._versions.migration_job import MigrationJob
 from pyraft_fast.machines._versions.problems import Problem, failure_text
-from pyraft_fast.machines._versions.recording import is_recorded, record
+from pyraft_fast.machines._versions.recording import is_recorded, record, with_new_members
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.renames import early_drop_warning
 from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
+from pyraft_fast.machines._versions.steps import step_words
 
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
 ITEMS_MAX: Final = 4000  # converted items that one step moves into place
@@ -56,6 +58,23 @@ class MigrationDriver:
         self._job: Job | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
+
+    def reserve_enum_numbers(self) -> None:
+        """During a rollout, enter our class's new enum members into the catalog.
+
+        Followers do this too, since the leader may lack the class. If the step is lost or another
+        comes first, the next call repeats it.
+        """
+        lineage, entry = self._lineage, self._lineage.entry
+        release = lineage.releases.get(entry.version)
+        if release is None or lineage.conflict or not release.rules.reserves_enum_numbers:
+            return
+        if release.labels == entry.labels or not self.context.has_mixed_classes():
+            return
+        members = with_new_members(release, entry)
+        if members != entry.withdrawn:
+            encoded = entry.but(withdrawn=members).encode()
+            self.context.cluster.propose(step_words(lineage, MIGRATE, "note", encoded))
 
     # Running jobs
 

@@ -10,6 +10,7 @@ part of each switch. A key is left out below the level at which all nodes know i
 
 from __future__ import annotations
 
+from copy import deepcopy
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb
@@ -203,3 +204,20 @@ def _withdrawn(lineage: Lineage, release: Release) -> dict[str, Labels]:
             # A key like "ship()" stands for the arguments of the timers that call `ship`.
             members[f"{name}()"] = withdrawn(before, new)
     return {name: lost for name, lost in members.items() if lost}
+
+
+def with_new_members(release: Release, entry: CatalogEntry) -> dict[str, Labels]:
+    """Return `entry.withdrawn`, plus the members that a class adds to the recorded enums.
+
+    A class may store REFUNDED = 4 and be rolled back before it is ever recorded. So its members
+    count as withdrawn from the start, and `record` takes them out when all nodes have them.
+    """
+    members = deepcopy(entry.withdrawn)
+    for field, recorded in entry.labels.items():
+        added = withdrawn([release.labels.get(field, {})], recorded)
+        # A number keeps its first name. With two, no class would fit the data.
+        unclaimed = withdrawn([added], entry.withdrawn.get(field, {}))
+        for path in unclaimed.keys() & recorded.keys():
+            by_path = members.setdefault(field, {})
+            by_path[path] = unclaimed[path] | by_path.get(path, {})
+    return members

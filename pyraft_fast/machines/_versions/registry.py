@@ -202,6 +202,8 @@ class Registry(MachineVersions):
         Do not call this while a log entry is being applied.
         """
         for driver in map(self._driver, self.lineages.values()):
+            if self.is_driven:
+                driver.reserve_enum_numbers()
             if leads and self.is_driven:
                 driver.start()
             else:
