@@ -132,12 +132,14 @@ class PausedTtlTable(StoredDict):
 
     def capture(self, captured: list[StoreChange]) -> None:
         """Capture the changes, and register this table along with its first deadline."""
-        if (
-            self.deadlines
-            and self.store_name not in self.transaction.databases.enter(ttl_pause.TABLES).data
-        ):
-            captured.append(store_change(ttl_pause.TABLES, {self.store_name: True}, {}, ()))
+        if self.deadlines:
+            self.capture_registration(captured)
         super().capture(captured)
+
+    def capture_registration(self, captured: list[StoreChange]) -> None:
+        """Add the change that registers this table, unless it is registered already."""
+        if self.store_name not in self.transaction.databases.enter(ttl_pause.TABLES).data:
+            captured.append(store_change(ttl_pause.TABLES, {self.store_name: True}, {}, ()))
 
     def store_directly(self, store: Store) -> None:
         """Store the changes of a write that every node runs, and register this table likewise."""

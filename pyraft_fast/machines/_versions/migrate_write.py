@@ -35,6 +35,7 @@ from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.mistakes import check_finished
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._state.attributes import bindings_of, refuse_rebound
+from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.migrate_signals import MetUnknownFields, Misread, TooManyItems
 from pyraft_fast.machines._versions.conversion import Convert, TableConverter
 from pyraft_fast.machines._versions.converters import like_a_command
@@ -98,7 +99,15 @@ class MigrateWrite:
             check_losses(self.plan)
             check_timers(self.plan)
             self.plan.check_not_skipped()
+            self._register_leases()
             transaction.commit()
+
+    def _register_leases(self) -> None:
+        """Let outages pause the deadlines that a `Leases` field takes over from the old version."""
+        captured = self._transaction.captured
+        for table in self.release.tables.values():
+            if isinstance(table, PausedTtlTable) and table.store.deadlines and captured is not None:
+                table.capture_registration(captured)
 
     def _drop_single_values(self) -> None:
         """Delete those in `drops`. Dropped tables are emptied only when the switch is applied."""

@@ -9,6 +9,7 @@ from uuid import UUID, uuid4
 import pytest
 
 from pyraft_fast import Leases, converts, read, write
+from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.forked import ForkedJob
 from pyraft_fast.machines._versions.local import LocalHost
@@ -231,6 +232,20 @@ def test_a_lease_outlasts_a_migration_that_refuses_its_renewals(monkeypatch, sou
             new.versions.apply(new.node, words)
     assert new.store.now_ms - began_ms > 4000
     assert new(lambda m: all(1 <= m.t.seconds_left(id) <= 2.5 for id in range(20)))
+
+
+@pytest.mark.parametrize("renews", [False, True])
+@pytest.mark.parametrize(("kind", "seconds"), [(Leases, 15), (dict, 10)])
+def test_an_outage_pauses_moved_items_if_they_are_leases(any_size, renews, kind, seconds):
+    old = Bench(machine({"t": Leases[int, int]})).migrate()
+    old(lambda m: (m.t.update({1: 1, 2: 2}), m.t.expire(1, 10)))
+    body = {"step": converts("u", source="t")(times_100)}
+    if renews:
+        body["migrate"] = lambda m, version: m.u.expire(2, 10)
+    new = release(old, {"u": kind[int, int]}, body=body).migrate()
+
+    ttl_pause.pause(new.store.databases, 5000, goes_on=False)
+    assert new(lambda m: m.u.seconds_left(1)) == seconds
 
 
 def test_warnings_from_a_child_reach_the_log(tmp_path, caplog):
