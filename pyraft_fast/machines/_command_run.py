@@ -32,8 +32,8 @@ def make_run(
     """Return the object that runs `method`, which belongs to the class of `release`."""
     transaction = lineage.transaction
     unparsed_classes = [_unparsed_class(method, parameter) for parameter in method.parameters]
-    parsers = [_parser(transaction, method, parameter) for parameter in method.parameters]
-    variadic_parser = None if method.more is None else _parser(transaction, method, method.more)
+    parsers = [parser_of(transaction, method, parameter) for parameter in method.parameters]
+    variadic_parser = None if method.more is None else parser_of(transaction, method, method.more)
 
     def block_caller(words: Words, nothing: NothingYet) -> Wait:
         return waiting(lineage, run, executor, words, nothing, method.is_write)
@@ -67,7 +67,7 @@ def _unparsed_class(method: Method, parameter: Parameter) -> Any:
     return parameter.form.kind if parameter.form.is_simple and not needs_validation else None
 
 
-def _parser(
+def parser_of(
     transaction: MachineTransaction, method: Method, parameter: Parameter
 ) -> Callable[..., Any]:
     """Return `read`, which only decodes a word, or the intake's `accept`, which validates too."""

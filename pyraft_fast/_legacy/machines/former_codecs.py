@@ -15,7 +15,12 @@ from typing import Any, get_args, get_origin
 import msgspec
 
 from pyraft_fast._legacy.machines.hooks import CopyingModel, rebuild_derived
-from pyraft_fast._legacy.machines.level9_codecs import Level9Builder, level9_type, rebuilt
+from pyraft_fast._legacy.machines.level9_codecs import (
+    Level9Builder,
+    Level9Tagged,
+    level9_type,
+    rebuilt,
+)
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values import models, record_classes
@@ -26,12 +31,11 @@ from pyraft_fast.machines._values.hooks import rebuilder
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.purpose import TRIAL, Purpose
 from pyraft_fast.machines._values.rare_codecs import Deque
-from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.times import real_class
 from pyraft_fast.machines._values.value_type import ValueType
 
 
-class FormerTagged(Tagged):
+class FormerTagged(Level9Tagged):
     """Takes the first alternative if none is exact."""
 
     def tags_none(self) -> bool:

@@ -4,6 +4,7 @@ A write that a handler calls runs on every node, and again in each replay. So be
 to repeat these mistakes:
 
 - A union chooses its alternative by `==`, even if records then lose their class.
+- A union does not convert the elements of a list or dict that comes without a tag.
 - A class that only pydantic can store counts as immutable if it has a hash.
 - In a key, a set of sets is written in the order of its hashes.
 - The check for NaN in a key takes an escaped quote for the end of a string.
@@ -15,9 +16,12 @@ from __future__ import annotations
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
+from pyraft_fast.machines._classes.method import Parameter
+from pyraft_fast.machines._values.arguments import intake_of, reading
 from pyraft_fast.machines._values.building.tree import TreeBuilder
 from pyraft_fast.machines._values.codecs import RecordCodec
 from pyraft_fast.machines._values.differences import Comparison
+from pyraft_fast.machines._values.purpose import Purpose
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.traits import Traits
 from pyraft_fast.machines._values.value_type import ValueType
@@ -27,7 +31,10 @@ _TYPES: Final[WeakKeyDictionary[Traits, ValueType]] = WeakKeyDictionary()
 
 
 class Level9Tagged(Tagged):
-    """Overlooks the classes of the records inside a value."""
+    """Overlooks the classes of the records inside a value, and the elements of untagged data."""
+
+    def keeps_untagged(self, data: Any, readings: list[Any], purpose: Purpose) -> bool:
+        return True
 
     def flaws(self, value: Any, back: Any) -> tuple[int, ...]:
         is_unequal = back != value
@@ -59,6 +66,14 @@ def level9_type(form: ValueType) -> ValueType:
 def with_old_nan_check(keys: ValueType) -> ValueType:
     """The type of a table's keys, which needs that check even if its codecs have not changed."""
     return keys if keys.is_simple or isinstance(keys, Level9ValueType) else _rebuilt_once(keys)
+
+
+def with_old_unions(command: str, parameter: Parameter) -> Parameter:
+    """A parameter that reads the unions in its arguments as release 0.9 does."""
+    if not any(isinstance(codec, Tagged) for codec in parameter.form.traits.codecs):
+        return parameter
+    form, where = _rebuilt_once(parameter.form), f"{command}: {parameter.name}"
+    return parameter._replace(form=form, read=reading(form, where), intake=intake_of(form, where))
 
 
 def _rebuilt_once(form: ValueType) -> ValueType:

@@ -12,7 +12,11 @@ from pyraft_fast._commands.state.rules import EXACT_CLASSES, OWN_CODECS
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines import conversion, steps
 from pyraft_fast._legacy.machines.former_codecs import former_shape, former_type
-from pyraft_fast._legacy.machines.level9_codecs import level9_type, with_old_nan_check
+from pyraft_fast._legacy.machines.level9_codecs import (
+    level9_type,
+    with_old_nan_check,
+    with_old_unions,
+)
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
@@ -21,6 +25,7 @@ from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._classes.shape import Shape
+from pyraft_fast.machines._command_run import parser_of
 from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._state.attributes import assign_attribute, assign_for_command
@@ -125,7 +130,7 @@ class EarlierLevels:
             self._adapt_command(*command, level)
 
     def _use_codecs(self, lineages: list[Lineage], old: Callable[[ValueType], ValueType]) -> None:
-        """Store and answer as an earlier release does. The current codecs read its arguments."""
+        """Store and answer as an earlier release does, and read arguments as release 0.9 does."""
         for lineage in lineages:
             for release in lineage.releases.values():
                 fields = release.machine._fields
@@ -140,8 +145,14 @@ class EarlierLevels:
                         key_form=with_old_nan_check(old(table.key_form)),
                         value_codec=old(table.form),
                     )
-        for _, _, method, run in self._commands:
-            self._replace(run, form=old(method.answer))
+        for lineage, _, method, run in self._commands:
+            reader = partial(_level9_reader, lineage.transaction, method)
+            self._replace(
+                run,
+                form=old(method.answer),
+                readers=[*map(reader, method.parameters)],
+                more=method.more and reader(method.more),
+            )
 
     def _adapt_command(
         self, lineage: Lineage, release: Release, method: Method, run: CommandRun, level: int
@@ -257,6 +268,12 @@ def _defaults(shape: Shape, codecs: dict[str, Level4ValueType]) -> dict[str, Any
         with contextlib.suppress(TypeError):  # not every type can be stored that way
             defaults[name] = codecs[name].keep(inspect.getattr_static(shape.kind, name).default)
     return defaults
+
+
+def _level9_reader(
+    transaction: MachineTransaction, method: Method, parameter: Parameter
+) -> Callable[..., Any]:
+    return parser_of(transaction, method, with_old_unions(method.name, parameter))
 
 
 def _reader(method: Method, parameter: Parameter, old: Any) -> Callable[..., Any]:

@@ -193,13 +193,18 @@ class Tagged(Choice):
         # string stays a string in `UUID | str`, so we prefer the readings of the data's own class.
         alike = [reading for reading in readings if type(reading) is type(data)]
         if alike and not purpose.is_text:
-            # A list of texts is no value of `list[UUID] | list[date]`, and must be converted.
-            # Stored data and old logs are exempt, since every release must read them alike.
-            is_final = purpose.is_stored or purpose.is_legacy or data in alike
-            return data if is_final else _least_lossy(alike, data)
+            return data if self.keeps_untagged(data, alike, purpose) else _least_lossy(alike, data)
 
         # Release 0.6 takes the first reading, even if that loses something.
         return readings[0] if purpose.is_legacy else _least_lossy(readings, data)
+
+    def keeps_untagged(self, data: Any, readings: list[Any], purpose: Purpose) -> bool:
+        """Whether data stay as they are, given the readings that have their class.
+
+        A list of texts is no value of `list[UUID] | list[date]`, and must be converted. Stored data
+        are exempt, since every release must read them alike.
+        """
+        return purpose.is_stored or purpose.is_legacy or data in readings
 
 
 def respelled(tag: str) -> str:

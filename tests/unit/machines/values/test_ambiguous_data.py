@@ -9,6 +9,7 @@ from uuid import UUID
 import pytest
 from pydantic import PlainSerializer, PlainValidator
 
+from pyraft_fast import write
 from pyraft_fast.errors import CommandError
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, sent
@@ -29,6 +30,17 @@ def test_a_value_from_before_its_type_was_widened_keeps_its_classes(narrow, adde
     old, new = form_of(narrow), form_of(added | narrow)
     assert new.read(old.word(value), True) == value
     assert new.take(old.reply(value, True)) == value
+
+
+@pytest.mark.parametrize(("level", "name"), [(5, "str"), (8, "str"), (9, "str"), (10, "UUID")])
+def test_a_write_that_every_node_runs_converts_untagged_elements_from_level_10(level, name):
+    def put(self, ids: list[UUID] | list[date], *more: list[UUID] | list[date]) -> None:
+        self.names = [type(given[0]).__name__ for given in (ids, *more)]
+
+    bench = Bench(machine({"names": list[str]}, {"put": write(put)}), level=level).migrate()
+    handler = bench.node.worker.table.resolve("m.put").function
+    handler(bench.node, ["m.put@1", [str(ID)], [str(ID)]])
+    assert bench(lambda m: m.names) == [name, name]
 
 
 def bench_of(table, level=10):
