@@ -99,6 +99,12 @@ class MigrationJob:
             fits = self._supervised(rehearse)
         if fits is DECLINED:
             fits = yield from self._context.in_child(release, rehearse)
+
+        # That rehearsal ends as soon as `migrate` turns out large. If the rest has failed before,
+        # it must pass too, or each retry would freeze the machine in vain.
+        if not fits and self._lineage.entry.has(Problem.FAILED):
+            whole = Migration(self._lineage, release, self._context.executor)
+            yield from self._context.in_child(release, whole.rehearse_large)
         return bool(fits)
 
     def _switch_while_serving(

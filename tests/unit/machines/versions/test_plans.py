@@ -248,6 +248,22 @@ def test_an_outage_pauses_moved_items_if_they_are_leases(any_size, renews, kind,
     assert new(lambda m: m.u.seconds_left(1)) == seconds
 
 
+def test_a_large_migrate_that_has_failed_freezes_again_only_once_it_works():
+    new = release(holding(int, 0), {"t": dict[int, int]}, "for id in m.t: m.t[id] = 6 // m.t[id]")
+
+    def retry():
+        for words in new.versions.local_entries():
+            new.versions.apply(new.node, words)
+            assert not new.lineage.entry.is_frozen
+
+    with using({"migrated_items_max": 1}):
+        for attempt in (new.migrate, retry):
+            with pytest.raises(CommandError, match="ZeroDivisionError"):
+                attempt()
+        new(lambda m: m.t.update({1: 2, 2: 3}))
+        assert new.migrate()(lambda m: m.t.copy()) == {1: 3, 2: 2}
+
+
 def test_warnings_from_a_child_reach_the_log(tmp_path, caplog):
     def work():
         logging.getLogger("shop").warning("order %d has no price", 7)
