@@ -29,7 +29,10 @@ from pyraft_fast.machines._waiting import waiting
 def make_run(
     lineage: Lineage, release: Release, method: Method, executor: MachineExecutor
 ) -> CommandRun:
-    """Return the object that runs `method`, which belongs to the class of `release`."""
+    """Return the object that runs `method`, which belongs to the class of `release`.
+
+    `method.more` is the parameter `*args`, if there is one.
+    """
     transaction = lineage.transaction
     unparsed_classes = [_unparsed_class(method, parameter) for parameter in method.parameters]
     parsers = [parser_of(transaction, method, parameter) for parameter in method.parameters]
@@ -62,7 +65,11 @@ def make_run(
 
 
 def _unparsed_class(method: Method, parameter: Parameter) -> Any:
-    """Return the class, such as `int`, whose instances can skip the parser, or None."""
+    """Return the class, such as `int`, whose instances can skip the parser, or None.
+
+    A form `is_simple` if its values need no decoding. An *intake* validates an argument, and fills
+    in its generated defaults. A parameter has one only if decoding is not enough for it.
+    """
     needs_validation = not method.is_write and parameter.intake is not None
     return parameter.form.kind if parameter.form.is_simple and not needs_validation else None
 

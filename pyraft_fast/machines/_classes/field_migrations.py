@@ -36,8 +36,9 @@ class FieldMigration(NamedTuple):
     # takes that for a forgotten `return`, and fails.
     returns_record: bool
 
-    # The path of the converted values, such as "orders[]". `_versions` sets it if the conversion
-    # must not lose a stored field that `old` lacks, and names it in that refusal.
+    # The path of the converted values, such as "orders[]". If it is set, a conversion fails when it
+    # loses a stored field that `old` lacks, and the error names that field by its path.
+    # `checked_converter` in `_versions` sets it, except for timers.
     checked_path: str = ""
 
 
@@ -85,7 +86,8 @@ def _converters(machine_class: type[Machine]) -> Iterator[tuple[str, Converter]]
     """Yield the converters that belong to a class's own version, with their names.
 
     In `class V3(V2)`, the converters of V2 and of its bases have run already, and must not run
-    again. Those of a mixin do count. A mixin is a base with another name and no version.
+    again. Those of a base with the same version do count, and so do those of a *mixin*: a base with
+    another `machine_name` and no version.
     """
     version = machine_class.machine_version
     earlier = set[type]()

@@ -70,8 +70,9 @@ class CounterTable(StoredDict):
 
     def _add(self, key: Any, count: int) -> None:
         self[key] += count
-        # `+=` keeps the item's deadline, and would warn that this is a guess. But the program
-        # could not follow the warning's advice, since that line is ours.
+        # An assignment to an expiring item makes the table guess whether the deadline should stay,
+        # and warn about the items in `guessed_expiries`. For `+=` on a number it stays. We suppress
+        # the warning, since the program cannot change the line above.
         if self.guessed_expiries:
             self.guessed_expiries.discard(self.name_of(key))
 
@@ -115,10 +116,8 @@ class CounterTable(StoredDict):
 class PausedTtlTable(StoredDict):
     """A `Leases` field. Nobody can renew a lease in an outage, so its deadline moves afterwards.
 
-    `_commands.state.ttl_pause` does that for the tables that have registered with it.
-
-    A lease is an item with a deadline. A table registers by putting its name into the replicated
-    store `ttl_pause.TABLES`.
+    A lease is an item with a deadline. `ttl_pause` adds the time of the outage to the deadlines of
+    each *registered* table, which is one whose name is in the replicated store `ttl_pause.TABLES`.
     """
 
     def enter(self) -> None:

@@ -122,6 +122,7 @@ class Tagged(Choice):
         """
         classes: set[type] = set()
         for codec in self.walk(set()):
+            # A TypedDict's values are plain dicts, so they have no class to lose.
             if isinstance(codec, RecordCodec) and not issubclass(codec.cls, dict):
                 classes.add(codec.cls)
             elif isinstance(codec, Scalar):
@@ -153,8 +154,9 @@ class Tagged(Choice):
         A stored pair may not. If a newer release has added `date` to the union, its ("date",
         "2027-05-01") must not pass for a `list[str]`.
 
-        Answers are exempt, even those that are encoded like the state, and so have `is_stored` too.
-        A strict pass verifies data that `lower` has just made, so it always demands a tag.
+        An answer may be tried even if it is a pair. We test `is_answer` because some answers are
+        encoded like the state, and so have `is_stored` too. A strict pass verifies data that
+        `lower` has just made, so it always demands a tag.
         """
         is_tagged = purpose.is_stored and not purpose.is_answer and _is_pair(data)
         return not (purpose.is_strict or is_tagged)
@@ -199,10 +201,12 @@ class Tagged(Choice):
         return readings[0] if purpose.is_legacy else _least_lossy(readings, data)
 
     def keeps_untagged(self, data: Any, readings: list[Any], purpose: Purpose) -> bool:
-        """Whether data stay as they are, given the readings that have their class.
+        """Whether to return untagged data unconverted. `readings` has those of the same class.
 
-        A list of texts is no value of `list[UUID] | list[date]`, and must be converted. Stored data
-        are exempt, since every release must read them alike.
+        We do so if an alternative reads them unchanged. A list of texts is no value of `list[UUID]
+        | list[date]`, and so is converted. But release 0.9 and earlier return even that list as it
+        is. We do the same under the legacy rules, and for stored data, which every release must
+        read alike.
         """
         return purpose.is_stored or purpose.is_legacy or data in readings
 

@@ -71,7 +71,7 @@ A `Release` is one class. In prose, a *release* is one edition of the whole prog
 These are the main fields of a `CatalogEntry`, besides `version`, `schema` and `labels`:
 
 - `serial` counts the changes to the entry. A step names the serial for which it was made, and has
-  no effect at another.
+  no effect at another. Only the step of `default_writer` names a version instead.
 - `complete` lists the fields whose values have all their defaults stored.
 - `removed` has the types of the fields that are no longer declared but keep their data, by path.
 - `is_frozen` says that the machine refuses writes, because a large `migrate` runs.
@@ -89,7 +89,8 @@ Terms
   announced it, and *recorded* once the catalog describes it.
 - A *table* is a dict of a machine, and has its own store, with a name such as "shop.orders". The
   other fields are *single values*, and share one store. An item's *name* is its key as stored.
-- A *step* is a log entry that changes the catalog. Its *action* is a word like "move".
+- A *step* is a log entry that changes the catalog, or stores defaults or converted values. Its
+  *action* is a word like "move".
 - A *converter* has a `function`, the `source` field, and that field's `old` type.
 - A node's *offers* are the classes that it has announced, each with a fingerprint, or `code`.
 - A *rollback* is a return to a class of the same version that has been recorded before. The entry's

@@ -35,7 +35,11 @@ def admit(lineage: Lineage, release: Release, method: Method, called: str) -> bo
 
 
 def admit_pin(lineage: Lineage, release: Release, method: Method, called: str) -> bool:
-    """The end of `admit`: check the version in a name like "seats.sell@2", and `stamp`."""
+    """Check the version in a name like "seats.sell@2", and return whether the state has changed.
+
+    Until a machine is recorded, `stamp` puts its stated version into a hidden field, or its data
+    would pass for version 1. `_legacy` calls this function too, after its own checks.
+    """
     if "@" in called:
         check_pin(lineage, method, release.version, int(called.partition("@")[2]))
     return lineage.stamp(release)
@@ -55,8 +59,8 @@ def check_pin(lineage: Lineage, method: Method, version: int, wanted: int) -> No
         fits = method.since <= wanted
     elif not rules.refuses_renumbered_calls and method.since == wanted:
         # `serves` excludes the versions in which an argument's enum had other numbers, even the
-        # version `since` itlineage. From level 6, callers therefore pin a later version. Below it,
-        # a caller with this very class may still pin `since`, and we must not refuse it.
+        # version `since` itself. From level 6, callers therefore pin a later version. Below it, a
+        # caller with this very class may still pin `since`, and we must not refuse it.
         fits = True
     else:
         fits = method.serves(wanted) or _serves_through_other(lineage, method, version, wanted)
@@ -94,8 +98,9 @@ def admit_other(lineage: Lineage, caller: Lineage, wanted: int) -> Machine:
     # that brought Bank 2, it may rely on that version. Its entry's `needs` then has the 2.
     least = min(wanted, caller.entry.needs.get(lineage.name, 1))
     if transaction.command.endswith(".migrate") and transaction.rules.computes_writes:
-        # `migrate` needs the new class. If it stored cents in the old one, that machine's
-        # converter would take them for euros, and convert them once more.
+        # Shop's `migrate` needs Bank's new class. If it stored cents through the old one, Bank's
+        # converter would take them for euros, and convert them once more. Old logs are replayed
+        # without this rule.
         least = wanted
     if not least <= active <= wanted or active not in lineage.releases:
         raise other_mismatch(lineage, wanted)

@@ -35,7 +35,6 @@ def warnings(lineage: Lineage) -> Iterator[str]:
             f"{name}.migrate never runs, because its class has version 1; give it a higher one, or "
             "fill a new machine from the `migrate` of another"
         )
-    # `repeats_migrate` means that an earlier version has run the very same function.
     if lineage.next and newest.repeats_migrate:
         yield (
             f"{name} inherits `migrate` through a mixin, so it runs again for version "
@@ -59,7 +58,11 @@ def warnings(lineage: Lineage) -> Iterator[str]:
 
 
 def _overruled_defaults(lineage: Lineage) -> list[str]:
-    """The single values that were never set, and keep another default than their class has."""
+    """The single values that were never set, and whose recorded default overrules the class's.
+
+    If `limit: int = 10` becomes 20, the catalog keeps the 10, so that all nodes read the same.
+    `shape.defaults` then has the 20, and `fields.defaults` the 10. Both are encoded.
+    """
     release = lineage.releases.get(lineage.entry.version)
     if release is None or lineage.conflict:
         return []
@@ -98,7 +101,10 @@ def _undeclared(lineage: Lineage) -> Iterator[str]:
 
 
 def stopped_timers(lineage: Lineage) -> Iterator[str]:
-    """Warnings about the timers that a rollback has left behind."""
+    """Warnings about the timers in removed fields.
+
+    A class that removes a field with waiting timers is normally refused, but a rollback is not.
+    """
     for field in _left_behind(lineage):
         if is_timers(lineage.entry.removed[field]):
             yield (
@@ -108,7 +114,12 @@ def stopped_timers(lineage: Lineage) -> Iterator[str]:
 
 
 def misread_calls(lineage: Lineage) -> Iterator[str]:
-    """Warn if `since` admits the stored version's callers, whose enums have other numbers."""
+    """Warn about commands that have renumbered an enum, but still accept the old callers.
+
+    A command accepts them if its `since` covers the stored version. We check the newest class,
+    which this program's callers use. Without a pending migration there is nothing to warn of:
+    within one version, `conflicts` refuses such a change.
+    """
     if lineage.next is None:
         return
     for change in call_losses(lineage.newest, lineage.entry):

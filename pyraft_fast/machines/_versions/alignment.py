@@ -6,17 +6,21 @@ although the stored data do not, and that must not make us refuse a release. The
 - Another release of pyraft-fast, Python or msgspec names an alternative differently. `in_terms_of`
   translates those names.
 - A large type describes each class once, with a part such as "#3", and has "=3" wherever else it is
-  used. A new field may change both the numbers and the place of the definition. `aligned` follows
-  the references in both types, and returns two trees without any.
+  used. A new field may change both the numbers and the place of the definition. `aligned` resolves
+  the references at the paths that both types have.
 
 An *alternative* is a member of a union, or the only type if there is no union. Its *parts* are the
 types inside it. So `list[str] | None` is {"list": {"[]": {"str": {}}}, "None": {}}. A record's
 definition is like {"record": {".x": {"int": {}}, "#3": {}}}. A reference to it has just one part:
 {"record": {"=3": {}}}.
 
-The comparisons in `evolution` and others call `aligned` once, and then `in_terms_of` at each path
-that they visit. So the translation is their job. `aligned` translates names only to pair up the
-alternatives that it must expand.
+A smaller type has no numbers, and repeats a record wherever it is used. Only a record inside itself
+becomes a reference there, such as {"enclosing record 0": {}}. `aligned` resolves those too if the
+other type has numbers.
+
+A comparison calls `aligned` once, and must still call `in_terms_of` at each path that it visits.
+`aligned` renames alternatives only if one of the types has numbers, and even then does not fill in
+the contents of a CUSTOM.
 """
 
 from __future__ import annotations
@@ -96,6 +100,7 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
                 old_references.follow(stored[name]),
                 new_references.follow(declared[name]),
             )
+            # Without a definition there is nothing to compare, so that counts as no difference.
             if before is None or after is None or (id(before), id(after)) in seen:
                 stored[name] = declared[name] = {}
                 continue
@@ -117,7 +122,8 @@ def aligned(old: Type, new: Type) -> tuple[Type, Type]:
 def _match_names(stored: Type, declared: Type) -> None:
     """Give the alternatives of `stored` today's names, in place, so that they can be paired up.
 
-    One that keeps its name keeps its parts too. The comparison will translate those.
+    An alternative that keeps its name keeps its parts too. So a CUSTOM without recorded contents
+    stays empty, until the comparison calls `in_terms_of`.
     """
     translated = in_terms_of(stored, declared)
     for name in stored.keys() - translated.keys():

@@ -95,10 +95,11 @@ def declaration_apart(path: str, described: Type) -> str:
 
 
 def renamed_class_advice(old: str, new: str, is_only: bool) -> str:
-    """Return advice for a class in a union that seems renamed, or "" for any new_kind change.
+    """Return advice for a class in a union that seems renamed, or "" for any other change.
 
-    The alternatives are like "record Hound" and "record Dog". `is_only` says that no others
-    changed.
+    `old` and `new` are alternatives with a tag, like "record Hound" and "record Dog". They begin
+    with "tuple" if the union stores pairs of a tag and a value. `is_only` says that no other
+    alternative has changed.
     """
     (kind, _, old_tag) = old.partition(" ")
     (new_kind, _, name) = new.partition(" ")

@@ -1,8 +1,9 @@
 """Sums up the types on which a write depends, so that the leader notices another release's calls.
 
 A caller's release may have added a field that the leader's class lacks, and both may have the same
-version. So each batch of calls carries the sum of their checksums. If the leader gets another sum,
-it asks `outlines` which node should run them.
+version. So each write has a checksum, and a batch of calls that a node sends to the leader carries
+the sum for its calls. If the leader's own classes give another sum, the module `outlines` decides
+whether the leader or the sender runs the calls. It prefers the one that knows the added fields.
 
 Nodes with different releases of pyraft-fast compare these numbers, so the formula must not change.
 """

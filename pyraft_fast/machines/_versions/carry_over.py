@@ -22,7 +22,11 @@ def kept_fields(release: Release, entry: CatalogEntry) -> set[str]:
 
 
 def replaced_fields(release: Release, entry: CatalogEntry) -> list[str]:
-    """The fields that the migration to a class converts or drops."""
+    """The fields that the migration to a class fills by a converter, or drops.
+
+    Unlike `Release.migrated`, this leaves out a field that is only a converter's source. It is
+    empty for a class of the entry's version, which has no migration left to run.
+    """
     shape = release.shape
     return [*shape.converters, *shape.drops] if release.version != entry.version else []
 
@@ -52,7 +56,12 @@ def has_recorded_calls(release: Release, entry: CatalogEntry) -> bool:
 def first_defaults_of(
     release: Release, entry: CatalogEntry, field: str, description: Description
 ) -> dict[str, bytes]:
-    """Return the defaults for a field's records by path: the recorded ones, or else our own."""
+    """Return the first defaults of a field's records, by path.
+
+    The recorded ones apply if the field is among `kept_fields`. All others come from `description`.
+    That is `release.description`, unless the leader is replacing a legacy entry, and so passes the
+    class's current description.
+    """
     first = entry.first_defaults.get(field, {})
     if first and field not in kept_fields(release, entry):
         first = {}
@@ -60,9 +69,11 @@ def first_defaults_of(
 
 
 def retyped_fields(release: Release, entry: CatalogEntry) -> set[str]:
-    """The fields to which a class gives a type that does not include their old one.
+    """The fields to which a new class of the same version gives an incompatible type.
 
-    We do not check that they are empty. If one has data, `conflicts` refuses the class.
+    That is allowed while they are empty, which `conflicts` checks. Writes to them get TryAgain
+    until the class is recorded. The result is empty for another version, whose migration checks the
+    types, and for a rollback, whose types are not checked.
     """
     if entry.version != release.version or is_rollback(release, entry):
         return set()
@@ -71,11 +82,13 @@ def retyped_fields(release: Release, entry: CatalogEntry) -> set[str]:
 
 
 def is_rollback(release: Release, entry: CatalogEntry) -> bool:
-    """Whether a class has been in charge before, so that deploying it is a rollback."""
+    """Whether a class has been recorded before, so that deploying it is a rollback."""
     if not entry.former:
         return False
-    # A class that turns `str` into `HttpUrl` has the same checksum, but would rewrite stored
-    # strings. It must not pass for a rollback, because a rollback skips the checks of types.
+    # A schema calls both `str` and `HttpUrl` "str". So a class that changes one into the other
+    # keeps its checksum, but would rewrite stored strings. It must not pass for a rollback, because
+    # a rollback skips the checks of types.
     if any(rewritten_strings(release, name, entry) for name in release.description.texts):
         return False
+    # A class that was recorded below level 9 is listed by the checksum of its legacy description.
     return release.description.checksum in entry.former or release.legacy_checksum in entry.former

@@ -40,7 +40,8 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     is_frozen: bool = False  # writes are refused while the leader runs `migrate`
     spare: list[str] = []  # the names of the stores whose spare store is being loaded or emptied
     # The versions above 1 of the other machines in the release that migrated this one. Shop 2 may
-    # rely on the Bank 2 that came with it. With {"bank": 2}, its calls get TryAgain until then.
+    # rely on the Bank 2 that came with it. With {"bank": 2}, its calls to Bank 2 get TryAgain until
+    # Bank has switched too.
     needs: dict[str, int] = {}
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the migration has failed or waits
@@ -59,8 +60,8 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     is_computed: bool = False
 
     # The checksums of this version's earlier schemas and labels. Deploying one of those is a
-    # rollback. A -1 is no checksum. It marks a state from level 2, for which `_legacy` goes on
-    # giving Redis clients that level's answers.
+    # rollback. A -1 is no checksum. It marks a state from level 2, whose Redis clients keep getting
+    # that level's answers from `_legacy`, such as OK for a True inside a tuple.
     former: list[int] = []
     removed: Schema = {}  # fields that are no longer declared, but whose data stay, by path
     drops: list[str] = []  # the paths in the `drops` of the recorded class

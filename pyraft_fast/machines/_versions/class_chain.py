@@ -29,7 +29,8 @@ def classes_of(newest: type[Machine]) -> dict[int, type[Machine]]:
     # For the same version, a class that is named directly wins over one from further back.
     classes.update((cls.machine_version or 1, cls) for cls in (*newest.machine_earlier, newest))
 
-    # A base class that `earlier` skips joins the chain if its converters are needed.
+    # A base class that `earlier` skips joins the chain if its converters are needed. It only fills
+    # a gap: the chain never reaches back beyond the oldest class that is named.
     for base in newest.__mro__[1:]:
         if min(classes) < getattr(base, "machine_version", 0) < version and _relies_on(
             newest, base

@@ -2,7 +2,7 @@
 
 That is more than the values of fields. Waiting timers hold the arguments of old calls, and during a
 rollout, old callers still send some. The earlier class may be gone, so we compare with its catalog
-`entry`. No function here looks at the data: a caller ignores the losses of an empty field.
+`entry`. No function here looks at the data, so losses are reported even for an empty field.
 """
 
 from __future__ import annotations
@@ -36,6 +36,8 @@ def field_losses(
 
 
 def _type_losses(release: Release, field: str, entry: CatalogEntry, may_grow: bool) -> list[str]:
+    # Old logs use a stricter comparison, which knows nothing of removed fields. It needs a recorded
+    # type, so a field that has none goes to `evolution_of` in any case.
     is_old_log = not (may_grow and release.rules.computes_writes)
     if is_old_log and field in entry.schema:
         return strict_losses(field, entry.schema[field], release.schema.get(field), may_grow)

@@ -52,6 +52,7 @@ def is_unchanged(stored: Any, old: Any) -> bool:
 def fills(release: Release, field: str, only_generated: bool = False) -> Iterator[Page]:
     """The `pages` for all values of a machine's field."""
     view = release.view_of(field)
+    # `dict.keys` bypasses the store's own iteration, which would record a use of all keys.
     names = list(dict.keys(view.data)) if field in release.tables else [field]
     yield from pages(view, names, only_generated)
 

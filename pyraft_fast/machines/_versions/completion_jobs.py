@@ -50,6 +50,7 @@ class CompletionJobs:
         field into a dict that never declared it.
         """
         entry = self._lineage.entry
+        # Below level 6, the catalog records neither removed fields nor their deletion.
         if not release.rules.keeps_removed_fields:
             return []
         # The step "filled" takes a deleted path out of `removed`. One that is listed there again
@@ -72,8 +73,8 @@ class CompletionJobs:
     def _fill(self, release: Release, field: str) -> Job:
         """Send all pages of a field.
 
-        Default factories are the program's code. If they have stalled or crashed a process before,
-        they run in a child.
+        Default factories are the program's code. They run in a child process if an earlier child
+        has died (ENDED_EARLY), or if they are suspected of having stalled or crashed a node.
         """
         context = self._context
         pages = fills(release, field)
@@ -102,7 +103,8 @@ class CompletionJobs:
 
     def _unblock(self, release: Release, field: str) -> Job:
         # We try again only if the job is interrupted. If the program's code fails or is declined,
-        # the field has to wait for `_complete`: `join` waits for no child during a rollout.
+        # the field has to wait for `_complete`. We cannot use a child process as `_fill` does,
+        # since `context.join` raises TryAgain while the class is not shared.
         self._unblocked.add(field)
         try:
             pages = fills(release, field, only_generated=True)
@@ -117,6 +119,8 @@ class CompletionJobs:
         self, release: Release, field: str, pages: Iterator[Page]
     ) -> Generator[float, None, bool]:
         """Compute pages in this process and send them. Returns False if that was declined."""
+        # A suspicion applies to one identity. This one includes the class's fingerprint, so that a
+        # corrected class gets a new chance.
         identity = [f"the filling of {self._lineage.name}.{field}", release.code]
         while True:
             page = self._context.supervised(partial(next, pages, None), identity)
@@ -137,6 +141,7 @@ class CompletionJobs:
         else:
             yield POLL_SECONDS
 
+        # A full pass must stop when a rollout begins, but `_unblock` is meant to run during one.
         may_go_on = context.is_shared(release) or field in self._unblocked
         if not may_go_on or self._lineage.entry.schema != schema_before:
             raise TryAgain

@@ -45,6 +45,7 @@ def _problems(
     if not is_rollback(release, entry):
         problems += [loss for name in entry.schema for loss in losses_of(name)]
         # A removed field that is declared again must fit the data that it has left behind.
+        # `losses_of` cannot check that, since it knows only the fields in `entry.schema`.
         for name in release.schema.keys() & entry.removed.keys():
             problems += field_losses(release, name, entry)
 

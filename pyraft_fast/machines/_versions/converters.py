@@ -71,6 +71,7 @@ def _check_kept(converter: FieldMigration, drops: Set[str], stored: bytes, new: 
     before = decode(stored)
     unseen = {}
     for record in records_in(converter.old.codec, before, converter.old.fetch(stored)):
+        # `undeclared_at` gives the unknown fields that `drops` names, which may be lost.
         names = record.unknown.keys() - record.undeclared_at(drops)
         unseen[id(record.data)] = {name: f"{record.path}.{name}" for name in names}
     lost = {*_changed_fields(before, decode(new) if type(new) is bytes else new, unseen)}
@@ -109,7 +110,8 @@ def _checking_enums(converter: FieldMigration, form: ValueType) -> Callable[[Any
     """Wrap a converter so that it fails if it has translated an enum's member by its value.
 
     To pydantic, the old `IntEnum` member BOOKED is just 1, which may be HELD now. We raise if
-    BOOKED still exists but is missing from the result, which has a member with its old value.
+    BOOKED still exists but is missing from the result, which has a member with its old value. If no
+    enum of the same name was renumbered, the function is returned without this check.
     """
 
     def convert(old: Any) -> Any:

@@ -43,6 +43,7 @@ class Description:
         """
         field = field_of_path(path)
         form = self.shape.value_forms.get(field)
+        # A legacy description lists every path of a record, so its paths do not move.
         if form is None or self.is_legacy or path == field or not homes_in(form.codec):
             return [path]
 

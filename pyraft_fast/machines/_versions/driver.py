@@ -50,6 +50,8 @@ class MigrationDriver:
         self.context = context
         self._lineage = context.lineage
         self._completions = CompletionJobs(context)
+        # The machines of one release switch together. Each migration announces its `phase` here,
+        # and waits until the others have come as far.
         self._rendezvous: Rendezvous = Rendezvous(
             context, lambda: (driver._rendezvous for driver in drivers())
         )
@@ -61,6 +63,9 @@ class MigrationDriver:
 
     def reserve_enum_numbers(self) -> None:
         """During a rollout, enter our class's new enum members into the catalog.
+
+        Our class may store REFUNDED = 4, and be rolled back before it is recorded. So we list the
+        member as `withdrawn` at once, which keeps later classes from giving 4 another meaning.
 
         Followers do this too, since the leader may lack the class. If the step is lost or another
         comes first, the next call repeats it.
@@ -125,6 +130,7 @@ class MigrationDriver:
                 yield from self._report(error)
                 return
             finally:
+                # Other machines must not count on the progress of an attempt that has ended.
                 self._rendezvous.phase = Phase.UNREHEARSED
         self._warn_of_edited_migration()
 
@@ -132,6 +138,7 @@ class MigrationDriver:
         """Under `pyraft-fast dev`, tell a developer who has edited a migration after it has run."""
         lineage = self._lineage
         release = lineage.newest
+        # `remember_code` saves the migration's fingerprints, and returns whether they have changed.
         if lineage.entry.version == release.version and self.context.remember_code(release):
             self.context.cluster.host.log_warn(
                 f"{lineage.name} has version {release.version} already, so its edited migration "
@@ -191,6 +198,8 @@ class MigrationDriver:
     def _due_during_rollout(self, usable: Release | None) -> Job | None:
         """Do what cannot wait until all nodes share a class. `usable` is ours, if it fits."""
         entry = self._lineage.entry
+        # A class is also not shared while a node has yet to announce its own. That alone is no
+        # reason to complete the fields again, so we ask whether the announced classes differ.
         if entry.complete and self.context.has_mixed_classes():
             # Another node's class may store values without the newer fields, so all fields will
             # need completing again.
@@ -205,7 +214,12 @@ class MigrationDriver:
         return self._completions.due(release)
 
     def _record(self, release: Release) -> Job:
-        """Record a shared class. Its `drops` then take effect, so save data that may be needed."""
+        """Record a shared class, after which its `drops` take effect.
+
+        If it drops `euros` while it adds `cents`, the release that fills one from the other may
+        have been skipped. `early_drop_warning` detects such a pair, and we then write a backup
+        first. `is_small=False` makes us wait until that is on disk.
+        """
         lineage, context = self._lineage, self.context
         if warning := early_drop_warning(lineage, release):
             backup = yield from context.back_up(f"drops{lineage.entry.serial}", is_small=False)

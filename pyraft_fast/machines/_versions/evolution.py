@@ -29,7 +29,8 @@ from pyraft_fast.machines._versions.schema import OPTIONAL, TABLE, Type, is_bare
 from pyraft_fast.machines._versions.strict_comparison import differences
 
 KEYS: Final = ".keys()"
-# Marks a scalar that is declared through a NewType or an alias, and so is stored as msgpack.
+# Marks a scalar that is declared through a NewType or an alias, and so is stored as msgpack. We
+# ignore the mark except for `bytes`, since any other bare value can be told from msgpack.
 WRAPPED: Final = "NewType of "
 
 
@@ -159,8 +160,9 @@ class Evolution:
     ) -> str:
         """Note that the stored field `part` is not declared, and add a loss if it may be renamed.
 
-        `added` has the new fields beside it. Returns the one that the loss has dealt with, so that
-        the caller does not also report it as new, or "".
+        `added` has the new fields beside it, and `removed_count` counts the fields that are gone
+        there, including this one. Returns the new field that the loss has dealt with, so that the
+        caller does not also report it as new, or "".
         """
         path = where + part
         # `drops` says that the data are unwanted, so we need not ask about a rename.
@@ -190,7 +192,11 @@ class Evolution:
         return ""
 
     def _heirs(self, where: str, part: str, old: Type, added: Mapping[str, Type]) -> list[str]:
-        """Return the new fields that could hold the data of `part`, or else have a similar name."""
+        """Return the new fields that could hold the data of `part`, or else have a similar name.
+
+        A field that `Stored` declares to be new is never an heir. For one that comes back after a
+        removal, a similar name is not enough.
+        """
         unstated = [other for other in added if not is_stated_new(last_name(other), self._stated)]
         fitting = [other for other in unstated if _could_hold(old, added[other])]
         if fitting:

@@ -40,6 +40,7 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
     for first, other in plan.swaps:
         sources[first], sources[other] = sources.get(other, other), sources.get(first, first)
 
+    # This includes the new class's tables, whose views have already created their empty stores.
     for store in stores_of(databases, plan.lineage.name):
         store_name = str(store.number)
         if store_name in plan.dropped_stores:

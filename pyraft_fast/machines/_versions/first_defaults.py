@@ -28,7 +28,8 @@ from pyraft_fast.machines._values.walk import Record, records_in
 def _fields(form: ValueType) -> Iterator[tuple[str, Codec, RecordField, Codec]]:
     """Yield the path, record, field and codec of each field with a constant default."""
     for path, record, is_outermost in places_in(form.codec):
-        # A recursive record is listed again inside itself. Its fields count only at the outer path.
+        # A record is listed wherever it is used. We skip it inside itself, and in a very large type
+        # everywhere but at its shortest path.
         if not (is_outermost and isinstance(record, RecordCodec)):
             continue
         for field, codec in record.fields:

@@ -62,5 +62,8 @@ def _is_secret(codec: Codec) -> bool:
 
 
 def has_own_tags(codec: Codec) -> bool:
-    """Whether a codec is a union that names its alternatives in our way, not in msgspec's."""
+    """Whether a codec is a union whose tags are added by us, and so are unknown to msgspec.
+
+    In a union of dataclasses, for example, we store the class's name under the key TAG ("@type").
+    """
     return isinstance(codec, Choice) and any(TAG in tag for tag in codec.tags.values())
