@@ -54,8 +54,8 @@ class ForkedJob:
     def __init__(self, function: Callable[[], Iterable[Any]], folder: str) -> None:
         file: IO[bytes] = tempfile.TemporaryFile(dir=folder or ".")  # noqa: SIM115 - see `close`
         work = partial(_run, function, os.getpid())
-        # The one file is both ends of the child's `channel`. `runs_program` says that the child
-        # calls the user's code.
+        # The one file is both ends of the child's `channel`. With `runs_program`, the child first
+        # checks that it has inherited no held lock of malloc, on which the user's code could hang.
         self._child = ForkedChild(work, (file, file), runs_program=True)
 
     @property

@@ -43,6 +43,7 @@ class FrozenLeases:
         if transaction.current_rules().extends_frozen_leases:
             stored = transaction.databases.enter(ttl_pause.TABLES).data
             tables = plan.release.tables.values()
+            # `plan.store_name("")` is the prefix of this machine's tables, such as "shop.".
             self._store_names = {
                 store_name for store_name in stored if store_name.startswith(plan.store_name(""))
             }

@@ -78,6 +78,8 @@ class JobContext:
         stores, as for a renamed table, so a second one would swap them back.
         """
         lineage, loop = self.lineage, self.cluster.loop
+        # A program is outdated when `pyraft-fast dev` is about to stop or reload it. The developer
+        # may have just fixed the migration, so the old code must log no more steps.
         if lineage.entry.serial != self._expected_serial or is_program_outdated():
             raise TryAgain
 

@@ -66,7 +66,9 @@ def labels(
                 for cls in enums
                 for name, member in cls.__members__.items()
             }
-        elif isinstance(codec, RecordCodec) and is_outermost:  # and no repetition of it
+        # `is_outermost` is False where a record only refers to its description at another path:
+        # inside itself, or when it is repeated in a very large type.
+        elif isinstance(codec, RecordCodec) and is_outermost:
             fields = [field for field, _ in codec.fields]
             here = {
                 field.name: field.stored_name for field in fields if field.name != field.stored_name

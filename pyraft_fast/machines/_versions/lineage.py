@@ -94,6 +94,7 @@ class Lineage:
         self._followed_rules = self.transaction.current_rules()
         entry = self._entry = catalog.decode(self._entry_bytes)
         # A class must describe itself in the same way as the entry. Without one, the level decides.
+        # `has_own_codecs` is False for the legacy description, which applies below level 9.
         is_current = entry.has_own_codecs if entry.schema else self._followed_rules.has_own_codecs
 
         for release in self.releases.values():
@@ -103,7 +104,10 @@ class Lineage:
                 self._resume_old_conversions(release)
 
     def stop_views(self) -> None:
-        """Stop the indexes of all classes, because the tables' contents are being replaced."""
+        """Stop the indexes of all classes, because the tables' contents are being replaced.
+
+        A stopped index is empty and ignores writes. `start_views` or its next query rebuilds it.
+        """
         for release in self.releases.values():
             for table in release.tables.values():
                 for index in table.derived_views:
@@ -200,8 +204,8 @@ class Lineage:
         A caller's `version` is refused here only if it is behind. `admission` has the full check.
         """
         active = self.active
-        # `conflict` dates from the last `examine`. `active` differs from `self.version` only if the
-        # machine now has no state, and then there is nothing to misread.
+        # `conflict` dates from the last `examine`. We ignore it if the machine has lost all its
+        # state since, and we have the active class: there is then nothing to misread.
         if self.conflict and (active == self.version or active not in self.releases):
             return TryAgain(f"'{name}' was not executed: {self.conflict}")
         if active not in self.releases:
@@ -233,7 +237,7 @@ class Lineage:
 
         A new machine takes writes before the leader has recorded it. Without this field, the data
         of a class with `version=3` would be taken for version 1. The assignment is part of the
-        running command, and `before` gives the field's value without that command's changes.
+        running command, and `stored_or_default` gives the value without that command's changes.
         """
         fields = release.machine._fields
         # This is 0 for a class that states no version. Its data count as version 1 anyway.

@@ -103,7 +103,11 @@ class MigrateWrite:
             transaction.commit()
 
     def _register_leases(self) -> None:
-        """Let outages pause the deadlines that a `Leases` field takes over from the old version."""
+        """Let outages pause the deadlines that a `Leases` field takes over from the old version.
+
+        After an outage, only registered tables get the lost time back. Setting a deadline registers
+        a table, but inherited deadlines do not, so we add that to the captured changes.
+        """
         captured = self._transaction.captured
         for table in self.release.tables.values():
             if isinstance(table, PausedTtlTable) and table.store.deadlines and captured is not None:

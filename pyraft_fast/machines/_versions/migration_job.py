@@ -168,7 +168,10 @@ class MigrationJob:
         return page, taken
 
     def _switch_while_frozen(self, migration: Migration, entry: CatalogEntry) -> Job:
-        """Stop the writes, run `migrate` in a child, and send all that it has changed ahead."""
+        """Stop the writes, run `migrate` in a child, and send all that it has changed ahead.
+
+        The switch ends the freeze. If this job fails or is abandoned, the leader's driver ends it.
+        """
         self._context.cluster.host.log_warn(
             f"{self._lineage.name} is read-only until its `migrate` has walked all items; a "
             "migration with @converts would keep it writable"
@@ -186,6 +189,7 @@ class MigrationJob:
                 leases.catch_up(store_name, items)  # adds the extensions since the fork
                 yield from self._context.submit("load", store_name, items)
 
+        # Phases are ordered, so this also releases the partners that wait for CONVERTED.
         yield from self._rendezvous.reach(Phase.PREPARED, leases.extend_if_due)
         command_changes: dict[str, Any] = {}  # part of the format, but used only in old logs
         yield from self._switch(
@@ -197,6 +201,7 @@ class MigrationJob:
         lineage = self._lineage
         if not self._context.is_shared(release):
             raise TryAgain
+        # This lets `pyraft-fast dev` warn if the migration is edited after it has run.
         self._context.remember_code(release)
 
         # A node that has only just begun to lead holds its reads until `switched`, so that the old

@@ -249,7 +249,7 @@ def _fields_of(schema: Schema) -> frozenset[str]:
 
 
 def _batch_checksum(outline: Outline, names: Sequence[str]) -> int | None:
-    """The code that a node would give a batch with these calls, or None if it lacks one."""
+    """The code that a node would give this batch, or None if it lacks one of the writes."""
     # This must match the sender's sum, which begins at CHECKSUM_START in `machine_writes.routing`.
     code = 1
     for name in names:

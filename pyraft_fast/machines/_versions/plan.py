@@ -111,7 +111,7 @@ class Plan:
         then meets that class, its 100 euros would become 100 cents. A `migrate` or a `drops` may
         have outlived the converters, so it does not show that the migration is whole.
 
-        Without the old class, we therefore ask for a step that names a stored field: a converter,
+        Without the old class, we therefore ask for code that names a stored field: a converter,
         or the drop of a whole field, which published manuals show without `earlier`.
         """
         if self.old_version in self.lineage.releases or self.converters:
@@ -120,7 +120,8 @@ class Plan:
             return
         version = self.release.version
         stores = stores_of(self.lineage.transaction.databases, self.lineage.name)
-        # A machine that has stored only its version has no data to misread.
+        # A machine that has stored only its version has no data to misread. `dict.keys` bypasses
+        # the store's own iteration, which would record a use of all keys.
         if any(name != VERSION for store in stores for name in dict.keys(store.data)):
             raise CommandError(
                 f"the data have version {self.old_version}, but this program has neither that "

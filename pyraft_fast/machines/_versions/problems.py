@@ -40,6 +40,7 @@ def read_problem(text: str) -> Problem:
 
 def failure_text(error: Exception) -> str:
     """The problem to store for a migration that has raised this error."""
+    # The round trip replaces lone surrogates, which are not valid in UTF-8.
     return f"{_FAILED}{error}".encode(errors="replace").decode()[:TEXT_CHARS_MAX]
 
 

@@ -5,7 +5,7 @@ entry describes the class, and also carries forward what earlier ones have left 
 fields, the numbers of enum members that were rolled back, and defaults that are not stored yet.
 
 The leader proposes the result of `record` whenever the class in charge is not `is_recorded`, and as
-part of each switch. A key is left out below the level at which all nodes know it.
+part of each switch. A field of the entry is left out below the level at which all nodes know it.
 """
 
 from __future__ import annotations
@@ -128,8 +128,9 @@ def _rollback_targets(release: Release, entry: CatalogEntry, new: Description) -
     outgoing = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
     targets = [*dict.fromkeys([*entry.former, *outgoing])][-ROLLBACK_TARGETS_MAX:]
     if retyped_fields(release, entry):
-        # Earlier classes could not read what the retyped field is going to hold, so no rollback
-        # remains. A negative number is no checksum, but a flag of `_legacy`, and must stay.
+        # The class gives an empty field another type. Earlier classes could not read its future
+        # values, so no rollback remains. The negative number UNRECORDED is no checksum, and must
+        # stay: it tells `_legacy` that the state is from level 2, and keeps that level's answers.
         return [checksum for checksum in targets if checksum < 0]
     if new.is_legacy:
         return targets

@@ -203,6 +203,8 @@ class Registry(MachineVersions):
         """
         for driver in map(self._driver, self.lineages.values()):
             if self.is_driven:
+                # This enters our class's new enum members into the catalog, so that their numbers
+                # stay taken after a rollback. Followers do it too: the leader may lack the class.
                 driver.reserve_enum_numbers()
             if leads and self.is_driven:
                 driver.start()

@@ -31,7 +31,8 @@ from pyraft_fast.machines._versions.schema import Schema
 class Release:
     """One class of a machine, with its instance and its tables on this node.
 
-    `former_shape` gives a shape the codecs of pyraft-fast 0.8, which apply below level 9.
+    `former_shape(shape)` returns the legacy shape: the same class with the codecs of pyraft-fast
+    0.8, which apply below level 9. It is unrelated to the catalog's `former`.
     """
 
     def __init__(self, machine: Machine, former_shape: Callable[[Shape], Shape]) -> None:
@@ -45,6 +46,7 @@ class Release:
         self._former_shape = former_shape
 
         self.version = self.shape.version
+        # `shape.timers` maps each field of timers to the internal write that fires them.
         methods = (*self.shape.methods.values(), *self.shape.timers.values())
         self.methods = {method.name: method for method in methods}
         self.tables: dict[str, StoredDict] = {
@@ -93,7 +95,8 @@ class Release:
             if self._lacks_generated(field):
                 item = None if field in self.tables else field  # None stands for all items
                 try:
-                    # This asks for the default to be stored, and raises if reads must wait for it.
+                    # This raises if reads must wait. At earlier levels they need not, provided that
+                    # the default's factory seems to give a constant.
                     self.view_of(field).refuse_incomplete(field, item)
                 except TryAgain:
                     return True
@@ -104,6 +107,7 @@ class Release:
         notes = noting()
         if not view.is_incomplete:  # the catalog says that all generated defaults are stored
             return False
+        # `dict.keys` bypasses the store's own iteration, which would record a use of all keys.
         names = reversed(dict.keys(view.data)) if field in self.tables else [field]
         # Filling goes from first to last, so we find an incomplete item soonest from the end.
         for name in names:
@@ -124,7 +128,10 @@ class Release:
 
     @property
     def repeats_migrate(self) -> bool:
-        """Whether its `migrate` belongs to no version, and an earlier version has run it too."""
+        """Whether the migration to an earlier version has run the same `migrate`.
+
+        That happens if it comes from a mixin or from version 1, and so runs in every migration.
+        """
         kind = self.shape.kind
         before = [cls.migrate for cls in kind.machine_earlier if cls.machine_version > 1]
         return self.has_migrate and not self._migrate_version and kind.migrate in before
@@ -143,7 +150,11 @@ class Release:
         return catalog.checksum([summary, self.migration_codes, *sorted(self.dropped)])
 
     def _migration_summary(self, schema: Schema) -> str:
-        """Return a text like "migrate shop 2 1a2b3c4d", which other nodes must get too."""
+        """Return a text like "migrate shop 2 1a2b3c4d" that identifies the migration.
+
+        Its format and checksum must not change. Old logs have it as the name of their steps, and it
+        enters `code`, which nodes with different releases of pyraft-fast compare.
+        """
         kind = self.shape.kind
         sources = {name: converter.source for name, converter in self.shape.converters.items()}
         migrates = self.runs_migrate(self.version - 1)
@@ -169,12 +180,12 @@ class Release:
 
     @property
     def with_defaults(self) -> list[str]:
-        """The fields whose values may lack a default."""
+        """The fields whose stored records may omit a field that has a default."""
         return self.description.with_defaults
 
     @property
     def with_generated(self) -> list[str]:
-        """The fields whose values may lack a generated default."""
+        """The fields whose stored records may omit a field that has a generated default."""
         return self.description.with_generated
 
     @property
@@ -200,7 +211,9 @@ class Release:
 
         It is None if it equals the current one, or if a type is too large to describe in that way.
         """
-        # `homes_in` is empty unless a type has too many paths to write them all out.
+        # In a type with too many paths, each record is described at only one path, its *home*.
+        # Other types have no homes. Once the entry has a current description, a return to such a
+        # large class from below level 9 is not recognised, and is checked like any new class.
         if any(homes_in(form.codec) for form in self.shape.forms):
             return None
         return None if self.legacy.checksum == self.current.checksum else self.legacy.checksum

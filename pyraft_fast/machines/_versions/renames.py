@@ -10,8 +10,8 @@ The program can settle the question in three ways:
 
 - `Stored(name="title")` on `headline` declares a rename, so no stored field is removed or added.
 - `Stored(name="headline")`, with the field's own name, declares that it is unrelated.
-- `drops` declares that the titles are no longer wanted. That may have been written for other data
-  than these, so `early_drop_warning` still mentions it.
+- `drops` declares that the titles are no longer wanted. But its author may count on an earlier
+  release to have copied them, which these data have skipped. So `early_drop_warning` still warns.
 """
 
 from __future__ import annotations

@@ -64,7 +64,7 @@ class Rendezvous:
         return [other for other in self._everyone() if other is not self]
 
     def partners(self) -> list[Rendezvous]:
-        """The machines that switch together with this one."""
+        """The machines that switch with this one: those that are due, except dependents."""
         return [other for other in self.others() if other._is_due() and not other._is_dependent()]
 
     def has_dependents(self) -> bool:

@@ -12,8 +12,13 @@ Actions are looked up by the name in the log, so they cannot be renamed. The usu
     a large `migrate`                  note (freeze), load ..., replace; in between, extend ...
 
 A spare store holds new values until they are in place, or old data until `discard` has freed them.
-Between migrations, the leader discards those that `entry.spare` lists. A switch keeps the converted
-values from that fate by listing their tables in `entry.converting` instead.
+Before a switch, `entry.spare` lists the stores that `load` is filling. If the old class writes an
+item meanwhile, the leader sends its converted value again, in a later `load` or with the switch.
+After the switch, `entry.spare` lists only old data, and `entry.converting` has the tables whose new
+values still wait for `move`. Between jobs, the leader discards all that `entry.spare` lists.
+
+The *agreement* is a replicated record of the cluster's level and of the version of each command
+that may run. Setting it with `store.agree`, even unchanged, makes the node examine its machines.
 """
 
 from __future__ import annotations
@@ -45,8 +50,8 @@ class Step(NamedTuple):
     # Old logs also have `Release.old_log_command` here.
     command: str
     machine: str
-    serial: int
-    action: str  # the name of a method of `MigrationSteps`
+    serial: int  # for DEFAULTS_STEP, the machine's version instead
+    action: str  # the name of a method of `MigrationSteps`, or DEFAULTS_STEP
     arguments: list[Any]
 
     @classmethod
@@ -76,7 +81,8 @@ class MigrationSteps:
         self._lineages = lineages
         self._entry = entry_of(transaction.databases, machine)
         self._has_switched = False
-        # A switch in an old log also changes the agreed version of each of the machine's commands.
+        # The changes that a switch makes to the agreement's commands. Only old logs have any, and
+        # `_legacy` applies their steps with a subclass of this class.
         self._command_changes: dict[str, Any] = {}
 
     def apply(self, serial: int, action: str, *arguments: Any) -> None:
@@ -125,8 +131,9 @@ class MigrationSteps:
         if self._transaction.feed is not None:
             self._transaction.feed.replaced()
 
-        # Even without changes, `agree` makes the node examine its machines again, which checks the
-        # new class and starts its indexes. `store.version` is the current log index.
+        # `agree` makes the node check the new class and start its indexes. A proposed agreement
+        # takes effect only if it names the present one's `index`. So setting that to the current
+        # log index, `store.version`, voids those that were proposed before the switch.
         commands = {**store.agreement.commands}
         for name, encoded_version in self._command_changes.items():
             commands.pop(name, None)
@@ -136,7 +143,7 @@ class MigrationSteps:
 
     def note(self, encoded_entry: bytes) -> CatalogEntry:
         """Store the entry that the leader has sent, with a new schema, a problem or a freeze."""
-        # Only the steps that move items may change a conversion's progress.
+        # A note moves no items, so it must not change a conversion's progress.
         entry = decode(encoded_entry).but(converting=self._entry.converting)
         # A note must not change the version of existing data. A machine that was empty when the
         # note was proposed may since have been written by a class of another version.
@@ -191,7 +198,7 @@ class MigrationSteps:
             removed={path: old for path, old in entry.removed.items() if path not in dropped},
         )
 
-    # Converting in place; see `conversion`
+    # Switching without a freeze, and moving converted values into place; see `conversion`
 
     def switched(
         self,
@@ -213,7 +220,8 @@ class MigrationSteps:
         if values is None:
             return self._entry
         entry = self._entry = decode(encoded_entry)
-        # Indexes must stop before their tables' contents are swapped.
+        # Unlike `replace`, we cannot leave this to `_announce_switch`. `store_changes` updates all
+        # running indexes, and those of the old class would decode the new class's values.
         if self._machine in self._lineages:
             self._lineages[self._machine].stop_views()
 
@@ -264,7 +272,7 @@ class MigrationSteps:
             converting={name: done for name, done in progress.items() if done < END}
         )
 
-    # Spare stores and frozen machines. `load` and `discard` also serve conversions in place.
+    # Spare stores and frozen machines. `load` and `discard` are also used without a freeze.
 
     def load(self, store_name: str, items: list[Any]) -> CatalogEntry:
         """Add items to a spare store, which holds the next contents of the store `store_name`.
@@ -290,9 +298,9 @@ class MigrationSteps:
         `replace`.
         """
         for store_name in store_names:
-            # Leases also get back the time for which the cluster was down, but only in registered
-            # tables. A table is normally registered when a command sets a deadline in it. A new
-            # table may get its first deadlines from `load`, which does not register it.
+            # After an outage, `ttl_pause` extends the leases of all registered tables. A command
+            # registers a table when it sets a deadline, but `load` and `replace` do not. So we
+            # register new tables here. From level 10 on, an `extend` precedes their first `load`.
             ttl_pause.register(self._databases, store_name)
             for store in map(self._databases.enter, (store_name, store_name + SPARE)):
                 ttl_pause.extend_store(store, gap_ms, self._transaction.store.now_ms)
@@ -302,6 +310,10 @@ class MigrationSteps:
         """Switch after a large `migrate`: exchange each loaded spare store with its store.
 
         The spare stores then have the old data, so they stay listed for `discard`.
+        `command_changes` is empty except in old logs.
+
+        The indexes stop only afterwards, in `_announce_switch`. That is safe because a swap calls
+        no index, and no command or index build runs in the middle of a step.
         """
         if not self._entry.is_frozen:  # another leader has called the migration off
             return self._entry

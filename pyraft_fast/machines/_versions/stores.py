@@ -14,7 +14,11 @@ from pyraft_fast._commands.upgrades import MIGRATE
 
 
 def swap(databases: Databases[Store], store_name: str, other: str) -> None:
-    """Exchange the contents of two stores in constant time."""
+    """Exchange the contents of two stores in constant time.
+
+    Deadlines move with their items. Indexes are not told, so the caller must stop them before
+    anything queries or updates them.
+    """
     if databases.enter(store_name).data or databases.enter(other).data:
         # The calls nest, so that the changes to both stores enter the digests.
         databases.change(

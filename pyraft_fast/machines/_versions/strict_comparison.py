@@ -30,11 +30,14 @@ def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) 
     With `may_grow`, new alternatives and new fields with a default do not count.
     """
     if new is not None:
+        # Very large types refer to their records by number. This expands those references.
         old, new = aligned(old, new)
     return _differences(where, old, new, may_grow)
 
 
 def _differences(where: str, old: Type, new: Type | None, may_grow: bool) -> Iterator[str]:
+    # Another release of pyraft-fast, msgspec or Python may have described the same type in other
+    # words. This translates them, so that they do not count as a difference.
     old = in_terms_of(old, new or {})
     if new is None:
         yield f"{where} is stored, but no longer declared"

@@ -62,7 +62,10 @@ class TimerReader:
         ]
 
     def listing(self, field: str, which: str = "") -> Any:
-        """The reply to RAFT.TIMERS for one field. Raises CommandError or TryAgain."""
+        """The reply to RAFT.TIMERS for one field. Raises CommandError or TryAgain.
+
+        `field` is its store's name. `which` is "FAILING", "HELD", or a cursor into all its timers.
+        """
 
         def look(table: TimerTable) -> list[Any]:
             return [timer_reports.list_timers(table, which)] if table.store_name == field else []

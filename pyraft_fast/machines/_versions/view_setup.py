@@ -75,6 +75,7 @@ def _kept_defaults(release: Release, entry: CatalogEntry) -> dict[str, Any]:
     defaults = entry.defaults
     if not defaults:
         return {}
+    # A field that the class converts, drops or cannot read does not keep its recorded default.
     names = kept_fields(release, entry)
     return {name: unpackb(default) for name, default in defaults.items() if name in names}
 
