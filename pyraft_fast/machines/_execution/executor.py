@@ -61,7 +61,8 @@ from pyraft_fast.protocol.replies import as_data
 # can carry, but its reply could exceed REPLY_BYTES_MAX. Up to this size, it is far below that
 # limit, so we skip the check.
 SENDABLE_BYTES: Final = 1 << 20
-# `capture` adds this to its count of calls. The count in the pipeline never gets so high.
+# A call's random numbers are seeded with the count of calls. `capture` adds this offset to get
+# seeds of its own, since the pipeline's count never gets so high.
 CAPTURED_CALLS_FIRST: Final = 1 << 62
 
 # Finds the version of a write that is in charge; see `VersionSwitch.find`.
@@ -106,8 +107,8 @@ class MachineExecutor(Executor):
         """Register the hidden writes that run a machine's timers, and enable the pipeline."""
         self.timer_writes.update(timer_writes)
 
-        # Batches go to the leader's pipeline only if this dict has an item. A migration's step, the
-        # command COMPUTED_STEP, needs that even if its machine has no writes.
+        # The server uses the pipeline only if `schema_checksums` is not empty. A machine without
+        # writes still needs the pipeline for its switch, so we enter a dummy checksum.
         self.schema_checksums[COMPUTED_STEP] = 0
 
     def add_sole_view(self, view: StoreView) -> None:
@@ -142,10 +143,13 @@ class MachineExecutor(Executor):
     def end(self) -> tuple[bool, int]:
         """Finish a batch, and say at which times its results are valid.
 
-        Suppose that a call has seen an item that expires at 12:00:05. Its result is wrong in a log
-        entry with a later time, so the pipeline must then run the batch again. We return whether
-        the results depend on the time in this way, and the earliest deadline of the items that the
-        calls saw, in milliseconds, or 0 if there is none.
+        The log entry gets its timestamp only later, and the batch must run again unless that lies
+        within two limits. We return:
+
+        - Whether the calls dealt with any deadline. If so, the timestamp must not precede the time
+          at which they ran, or an item that they saw as expired could still be alive.
+        - The earliest deadline of an item that they saw alive, in milliseconds, or 0 for none. The
+          timestamp must precede it.
         """
         running_loop.hidden.restore()
         self._watches_unknown = False
@@ -275,9 +279,8 @@ class MachineExecutor(Executor):
     def apply(self, words: list[Any], result: LoggedResult) -> None:
         """Store the committed result of a call or of a migration's step."""
         if words[0] == COMPUTED_STEP:
-            # The switch gets a function that stores the changes, so that it can choose the moment.
-            # Cython compiles `store` to a C method, and `getattr` gives us its Python form.
             values = None if result.is_error else result.value()
+            # For `self.store` as a value, Cython generates C code that GCC 14 refuses.
             store = getattr(self, "store")  # noqa: B009 - a cpdef method
             self._get_steps().finish_switch(words, values, partial(store, result.changes))
         else:
@@ -299,9 +302,10 @@ class MachineExecutor(Executor):
         store_name = change.store_name
         store_delta(EncodedStore(store_name, self._transaction), change)
         if store_name.endswith(SPARE):
-            # A migration keeps a table's converted values in a spare store, which has no view. A
-            # value there hides the one in the table, so a write to the item also deletes it. That
-            # changes the visible value, and the table's indexes have to look at it again.
+            # A migration keeps a table's converted values in a spare store, which has no view. They
+            # hide the table's own values, so a write makes two changes: it stores the item in the
+            # table, and then deletes the spare value. This is the second change. Only now is the
+            # written value visible, so the table's indexes must read the item again.
             for derived in self._transaction.derived_views.get(store_name.removesuffix(SPARE), ()):
                 derived.update(change.items)
 
@@ -325,7 +329,8 @@ class MachineExecutor(Executor):
         if result.is_wait:
             return self._wait_of(result, words)
 
-        # Remember which writes changed nothing last time. Their next call may be worth a dry run.
+        # Remember which writes changed nothing last time. If such a write is declared as `idle`,
+        # its next call gets a dry run, which may save a log entry.
         if result.changes:
             if self.idle:
                 self.idle.discard(unpinned(words[0].lower()))
@@ -354,8 +359,9 @@ class MachineExecutor(Executor):
         wait = result.logged_wait()
         find = self.writes.get(unpinned(words[0].lower()))
 
-        # After a change, the server calls `room` to learn whether to wake a caller. If this program
-        # lacks the write, we cannot try it first, so `anything` wakes one at every change.
+        # After a change, the server calls `room` for the number of callers to wake. We find that by
+        # a dry run of the write. If this program lacks the write, `anything` wakes a caller at
+        # every change.
         room = anything if find is None else partial(self._callers_to_wake, find, words)
 
         # A write may consume the item that it has waited for, so waking all callers for one new job

@@ -30,7 +30,7 @@ class Versions(Protocol):
 
     @property
     def active(self) -> int:
-        """The version whose commands run now."""
+        """The version whose commands run: the stored one, or the newest if there is no state."""
 
     @property
     def entry(self) -> StoredVersion:
@@ -54,6 +54,7 @@ class SwitchSteps(Protocol):
     ) -> None:
         """Apply a switch on every node, with the `values` that `compute_switch` has returned.
 
-        `values` is None if that has raised. `store_changes` stores the changes of that write, and
-        the switch chooses the moment to call it.
+        If `compute_switch` has raised, `values` is None, and the old version stays in charge.
+        `store_changes` stores the changes of `migrate`. They use the tables' new names, so the
+        switch must rename the tables before it calls that function.
         """

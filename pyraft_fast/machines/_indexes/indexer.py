@@ -5,9 +5,6 @@ The base class has the entries of the committed items. A command needs three mor
 - `with_in_flight` shows a write the changes of earlier writes that are not applied yet.
 - `prepare` and `check_gaps` raise TryAgain where this node could give a wrong result.
 - `check` refuses a write that breaks a unique index. The transaction calls it before it commits.
-
-A `Layer` shows a sorted set with some items' entries replaced: `put` takes an item's entries before
-and after, and `drop` takes that back. Its `unseen` has the names whose entries are out of date.
 """
 
 from __future__ import annotations
@@ -33,7 +30,8 @@ class Indexer(CommittedIndexes):
 
     def add(self, index: Entries) -> None:
         """Add an index, and watch its fields."""
-        # The mask has 64 bits. Indexes that share one only cause each other needless updates.
+        # A `FieldWatch` tells indexes apart by their bits in a 64-bit mask. Beyond 64 indexes, some
+        # share a bit, which only causes needless updates.
         index.bit = 1 << (len(self.indexes) % 64)
         super().add(index)
         paths = [(column.path, each.bit) for each in self.indexes for column in each.layout.columns]
@@ -43,7 +41,11 @@ class Indexer(CommittedIndexes):
     # For queries
 
     def prepare(self, index: Entries) -> None:
-        """Finish building the indexes. Raises TryAgain if the command cannot use this one."""
+        """Finish building the indexes. Raises TryAgain if the command cannot use this one.
+
+        In a `migrate`, using an index counts as a scan. So `finish_build` raises TooManyItems if
+        the table exceeds `scan_items_max`, and `migrate` is run again without that limit.
+        """
         table = self.table
         self.finish_build()
         # `is_ready` lets callers skip this method. The base class clears it when it meets a gap, or
@@ -52,9 +54,11 @@ class Indexer(CommittedIndexes):
         if index.gaps and self.has_old_query_rules():
             self._refuse_any_gap(index)
 
-        # An item that lacks a generated default is sorted by a value that this node has made up. So
-        # the command gets TryAgain until the default is stored. Only a write in the pipeline, which
-        # has an `overlay`, may go on, since no other node repeats it.
+        # The items in `_incomplete` are sorted by defaults that this node has made up, and
+        # `table.is_incomplete` says that the leader has yet to store the real ones. Until then, the
+        # command gets TryAgain, since nodes would disagree on the order. A write in the pipeline,
+        # which has an `overlay`, may use the made-up order: it runs on one node, and all others
+        # store its result.
         awaits_defaults = table.is_incomplete and table.value_codec.has_generated
         if self._incomplete and awaits_defaults and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.store_name}")
@@ -68,8 +72,10 @@ class Indexer(CommittedIndexes):
         if self.has_old_query_rules():
             return  # `prepare` has decided for the whole index
         for name, gap in index.gaps.items():
-            # The unreadable field is an enum, a literal or a str, and the query asks for one value
-            # of it. This release can read that value, so the item cannot have it.
+            # The query asks for one value of the unreadable field. We can read that value, so the
+            # item has another, such as a newer enum member, or None where we declare a str. The
+            # flag is set only for top-level enums, literals and strs. An unreadable number could
+            # still match, as 1.0 equals 1.
             if gap.unreadable_is_unequal and gap.known_fields < equal_fields:
                 continue
             # `gap.prefix` covers the readable fields before the first unreadable one. The item
@@ -79,7 +85,11 @@ class Indexer(CommittedIndexes):
                 self.table.fetch(name)  # raises, unless the command has replaced the item
 
     def with_in_flight(self, index: Entries) -> EntrySet:
-        """Return the entries of an index, with the changes in flight if the command sees those."""
+        """Return the entries of an index, with the changes in flight if the command sees those.
+
+        A `Layer` lays those changes over the committed entries. Its `unseen` names the items for
+        which it is out of date.
+        """
         overlay = self.table.overlay
         layer = index.in_flight
         if overlay is None or not overlay.items:
@@ -90,8 +100,8 @@ class Indexer(CommittedIndexes):
         if layer is None or not overlay.is_subscribed(index, layer.unseen):
             layer = index.in_flight = Layer(index.sorted)
             layer.unseen = overlay.subscribe(index)
-            # When it changes an item's stored entries, the base class marks the item as `unseen` in
-            # those of these layers that have it.
+            # A layer depends on the committed entries of its items. When those change, the base
+            # class finds the layer in this list, and adds the item to its `unseen`.
             self._layers = [each.in_flight for each in self.indexes if each.in_flight is not None]
 
         # Take the set away while we work. If a time limit interrupts us, `is_subscribed` fails the
@@ -150,8 +160,7 @@ class Indexer(CommittedIndexes):
         names_by_prefix: dict[bytes, list[str]] = {}
         for name, stored in changes.items():
             if stored is not None:
-                # `prepare` also stops a `migrate` if the table has more than `scan_items_max`
-                # items.
+                # A `migrate` needs `prepare` even if the indexes are ready, for its scan limit.
                 if not self.is_ready or table.transaction.scan_items_max:
                     self.prepare(index)
                 for prefix in index.layout.prefixes(self.part_of_stored(name, stored)):
@@ -203,7 +212,11 @@ class Indexer(CommittedIndexes):
         return not transaction.rules.has_exact_queries and transaction.is_replicated_write()
 
     def has_key_ranges(self) -> bool:
-        """Whether the running command may ask an index by key for a value or range."""
+        """Whether the running command may use subscripts and bounds on an `Index.by_key`.
+
+        Such an index sorts a table by its keys. Below level 8, some nodes may only be able to walk
+        it as a whole, so a write that every node runs must not select from it.
+        """
         transaction = self.table.transaction
         return transaction.rules.has_key_ranges or not transaction.is_replicated_write()
 

@@ -7,9 +7,20 @@ fields, and its `keep` encodes a value and puts them back:
 
     self.orders[7].state = "paid"                    a fetched record gets its own note again
     self.orders[7] = Order()                         a new one inherits the note, with a warning
-    del self.orders[7]; self.orders[7] = Order()     after a removal, it inherits nothing
+    del self.orders[7]; self.orders[7] = Order()     after a removal, the key passes on nothing
 
-The result depends on this node's program, so only a write in the pipeline does this.
+A record gets its unknown fields by the first of these rules that applies:
+
+1. An object that the write has fetched gets its own, even if it had none.
+2. A new record that is a whole item gets those of the item that it replaces, even if that had none.
+   Both must have the same class, and the write must not have removed the key in between.
+3. Any other gets those of a fetched record that it equals, unless several such records disagree.
+
+Unknown fields are rare, so tracking begins only when a write meets one, which sets
+`transaction.has_unknown`.
+
+The result depends on this node's program, so only a write in the pipeline uses `encode_for_log`. A
+write that every node runs uses `encode_declared`, which does not keep unknown fields.
 
 In this module, `before` is the stored value from which `value` was decoded, or None if the command
 has assigned `value`.
@@ -32,7 +43,8 @@ def encode_declared(
     transaction: MachineTransaction, form: ValueType, value: Any, before: Any
 ) -> Any:
     """Encode a value as its type declares it, in the way that the cluster's level requires."""
-    checks_constraints = transaction.is_write  # a read stores nothing
+    # Only writes assign or settle items, so in practice the constraints are always checked.
+    checks_constraints = transaction.is_write
     # Below level 7, `keep_legacy` writes bytes that nodes with release 0.6 can read.
     if transaction.rules.has_exact_values:
         return form.keep(value, before, checks_constraints)
@@ -40,7 +52,11 @@ def encode_declared(
 
 
 def encode_for_log(view: EncodedStore, form: ValueType, name: str, value: Any, before: Any) -> Any:
-    """Encode the item `name`, and carry over its unknown fields and unknown enum members."""
+    """Encode the item `name` with its unknown fields, and warn if a large value has grown.
+
+    Unknown enum members are kept only in a value that was changed in place. An assigned value has
+    no `before` against which to find the untouched parts, so it is stored with its fallbacks.
+    """
     transaction = view.transaction
     may_inherit = form.has_records and before is None and name not in view.removed
     if may_inherit:
@@ -67,7 +83,8 @@ def encode_for_log(view: EncodedStore, form: ValueType, name: str, value: Any, b
         if type(old) is bytes and len(old) < len(stored):
             view.warn_growing(name, value)
 
-    # `is_misread` says that an enum's `_missing_` has stood in for a member that our class lacks.
+    # `is_misread` says that an enum's `_missing_` has supplied a *fallback* for a member that our
+    # class lacks. The merge copies parts of `before`, which must not bring dropped fields back.
     if form.has_fallbacks and before is not None and form.is_misread(before):
         return _with_unknown_members(form, stored, _without_dropped(view, form, before))
     return stored
@@ -82,14 +99,15 @@ def _save_unknown_fields_of_replaced(view: EncodedStore, form: ValueType, name: 
     if stored is None:
         return
 
+    # Decode the item without tracking first, only to learn whether it has unknown fields.
     notes = transaction.decoder_notes
     notes.has_unknown = False
     try:
         form.fetch(stored, notes)
     except msgspec.ValidationError:  # an item that cannot be read can still be replaced
         return
-    # Once the write has met unknown fields, we also save an item that has none. Otherwise its
-    # replacement could inherit those of an equal record that the write has fetched elsewhere.
+    # Once the write has met unknown fields, we also save an item that has none, so that rule 2
+    # applies. Otherwise rule 3 could give its replacement the fields of an equal record elsewhere.
     if notes.has_unknown or transaction.has_unknown:
         transaction.track_unknown().fetch((view.store_name, name), form, stored)
 
@@ -98,12 +116,16 @@ def _with_unknown_members(form: ValueType, stored: bytes, before: bytes) -> Any:
     """Put back the enum members of `before` for which the command has only seen a fallback.
 
     An enum's `_missing_` may decode a newer release's "refunded" as OTHER. Unless the command has
-    changed that field, it must stay "refunded", and not be stored as "other".
+    changed that field, it must stay "refunded", and not be stored as "other". A list that the
+    command has changed is stored as a whole, however, with its fallbacks.
     """
     stored_if_unchanged = rewritten(form, before)
     return form.with_misread(stored, before, stored_if_unchanged)
 
 
 def _without_dropped(view: EncodedStore, form: ValueType, stored: bytes) -> bytes:
-    """Delete the fields in the class's `drops`, if all nodes have agreed to that."""
+    """Delete the fields in the class's `drops`, once all nodes have those `drops`.
+
+    Until then, the release may be rolled back to one that needs the fields.
+    """
     return without_dropped(form, stored) if view.may_drop else stored

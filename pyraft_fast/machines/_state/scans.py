@@ -30,8 +30,10 @@ class ScannableView(KeyedView):
     ) -> None:
         super().__init__(store_name, transaction, key_form)
         self.is_iterated = False  # whether the running command has begun a loop
-        # A loop calls `warn_loop` if this has changed since its start. It grows when
-        # a key is removed, when one is added while `is_iterated` is set, and when the command ends.
+        # A loop calls `warn_loop` if this count has changed since its start. `StoredDict` counts
+        # each removed key. It counts new keys only while `is_iterated` is set, since recognizing
+        # one costs a lookup. It also counts the end of a command, so that an iterator which has
+        # outlived its command reaches `warn_loop`, and fails there.
         self.resizes = 0
         self._has_warned_of_resize = False
 
@@ -80,15 +82,15 @@ class ScannableView(KeyedView):
 
         A small `migrate` runs like any write: it occupies the leader, and its changes go into one
         log entry. A loop could change every item. After this exception, the migration refuses the
-        machine's writes, and runs `migrate` again without the limit.
+        machine's writes, and runs `migrate` again with a limit of 0, which means none.
         """
         if self.transaction.scan_items_max and len(self.data) > self.transaction.scan_items_max:
             self.transaction.stop_migrate(TooManyItems())
 
     def warn_loop(self) -> None:
-        """Warn once that keys were added or removed during a loop.
+        """Warn once that a loop has added or removed keys, or raise if its command has ended.
 
-        A dict would raise, but released programs rely on the loop going on.
+        A dict would raise for such keys too, but released programs rely on the loop going on.
         """
         self.note_full_scan()  # raises if the command has ended
         if not self._has_warned_of_resize:
@@ -101,7 +103,10 @@ class ScannableView(KeyedView):
             )
 
     def has_expired(self) -> bool:
-        """Whether an item may have expired that the store, and so its indexes, still contain."""
+        """Whether any item, in flight or stored, may be past its deadline.
+
+        Such an item stays in the store and its indexes until a log entry removes it.
+        """
         if self.overlay is not None and self.overlay.has_expired():
             return True
         return bool(self.stored_deadlines) and self.store.has_due

@@ -52,7 +52,10 @@ class Answer(AwaitableCall[R_co]):
             self.future.abandon()
 
     def __bool__(self) -> bool:
-        """Always true, since programs may write `if pending:`."""
+        """Warn of a forgotten `await`, unless the caller has already waited or cancelled.
+
+        The result is always True, since a program may write `if pending:` to test for None.
+        """
         if not self._is_awaited:
             warnings.warn(
                 f"a call to {_name(self.future)} is true whatever it answers; put `await` before "
@@ -89,7 +92,7 @@ class Answer(AwaitableCall[R_co]):
             self.future.abandon()
 
     def _give_up(self) -> None:
-        """Cancel the call of a task that ends before it has begun to wait."""
+        """Cancel the call. `AwaitableCall` calls this if its task ends before it begins to wait."""
         self.cancel()
 
     def __await__(self) -> Generator[Any, None, R_co]:
@@ -138,9 +141,10 @@ class AnswerInRollout(Answer[R_co]):
         cause = error.__cause__ if isinstance(error, HandlerError) else None
         error_class = type(error if cause is None else cause)
 
-        # Find the program's other classes of that name. The classes that we combine at run time
-        # have the same name and module, and must not be combined again. They are recognized by
-        # defining `wire`, the method that gives an error's text for clients.
+        # Find the program's other classes of that name. The error classes that we make at run time
+        # copy its name and module, and must not be combined again. Those of `errors` and `raised`
+        # override `wire`, which gives an error's text for clients, so we use that as their marker.
+        # As a side effect, a program's class that defines `wire` is skipped too.
         alike = {
             cls
             for cls in subclasses_of(Exception)

@@ -7,15 +7,16 @@ Ten classes that contain each other would have millions of paths. So in a type w
 PATHS_MAX, each class has only one, its *home*: the shortest path that leads to it.
 
 Stored schemas use paths to compare releases, and a program uses them in `drops` to delete a removed
-field. The catalog also keeps *labels*, a second spelling that tells the alternatives of a union
-apart:
+field. The catalog's labels, such as the numbers of an enum's members, are filed under a second
+spelling, which tells the alternatives of a union apart. In this module, `label` means that
+spelling:
 
                                path          label
     pet: Cat | Dog             .pet.name     .pet(Dog).name
     at: Point, a named tuple   .at[0].x      .at.x
 
-A schema that release 0.8 has stored lists every path, even beyond PATHS_MAX. `as_release_0_8` gives
-the same paths, so that a class can be compared with such a schema.
+Release 0.8 has no homes, so its schemas list every path, even beyond PATHS_MAX. To compare a class
+with such a schema, `as_release_0_8` raises the limit to RELEASE_0_8_PATHS_MAX.
 """
 
 from __future__ import annotations
@@ -39,8 +40,8 @@ from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.foreign_records import names_by_alias
 from pyraft_fast.machines._values.two_formats import TwoFormats
 
-# These decide the paths in stored catalogs, so they must not change. Release 0.8 always lists every
-# path. To match it, RELEASE_0_8_PATHS_MAX gives homes only to types too large for that release.
+# These decide the paths in stored catalogs, so they must not change. The second limit keeps the
+# walk bounded, and assumes that release 0.8 has never stored a schema with more paths.
 PATHS_MAX: Final = 10_000
 RELEASE_0_8_PATHS_MAX: Final = 2_000_000
 
@@ -166,7 +167,8 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
     leave out positions, and write ".at.x" for ".at[0].x".
 
     A path is invalid if it enters a class from inside that class. If comments have replies that are
-    comments, ".replies[].spam" gives {".spam": False}, so the caller can suggest the right path.
+    comments, ".replies[].spam" gives {".spam": False}, so the caller can suggest the right path. In
+    a type with homes, however, every route to a class is valid, and gives the path at its home.
     """
     record_path, _, name = given.rpartition(".")
     homes = homes_in(root)
@@ -199,17 +201,18 @@ def spellings_of(root: Codec, given: str) -> dict[str, bool]:
             for text in filter(rest.startswith, texts):
                 pending.append((edge.codec, rest[len(text) :], path + edge.path, outer, is_valid))
 
-    # An exact match wins. In a union, the text may also lead to a class whose home is elsewhere,
-    # and whose field is not meant.
+    # An exact match wins. With `pet: Cat | Dog`, Cat's home may be ".pet" and Dog's ".dog". Then
+    # ".pet.name" also finds ".dog.name", but must drop only the names of cats.
     return {given: True} if found.get(given) else found
 
 
 @lru_cache(maxsize=1024)
 def field_paths(root: Codec) -> Counter[str]:
-    """Count the fields of all records in a type, by their labels.
+    """Count the fields of all records in a type, by their paths in the `label` spelling.
 
     `_classes.other_machines` compares these between two versions of a command, to tell whether the
-    earlier one knows all fields of an argument.
+    earlier one knows all fields of an argument. A path can occur twice, since a union's
+    alternatives without tags add nothing to it.
 
     There are no paths inside a type that only pydantic knows, so its classes count as a whole.
     """

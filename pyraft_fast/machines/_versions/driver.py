@@ -38,7 +38,8 @@ ITEMS_MAX: Final = 4000  # converted items that one step moves into place
 class MigrationDriver:
     """Drives one machine. `drivers` gives those of all machines of the program.
 
-    `migrate_all` migrates all of them in this process, which only a forked copy may do.
+    `migrate_all` rehearses a release in which one machine's `migrate` needs another's new version.
+    It changes the state without the log, so it must be called only in a forked child.
     """
 
     def __init__(
@@ -198,11 +199,10 @@ class MigrationDriver:
     def _due_during_rollout(self, usable: Release | None) -> Job | None:
         """Do what cannot wait until all nodes share a class. `usable` is ours, if it fits."""
         entry = self._lineage.entry
-        # A class is also not shared while a node has yet to announce its own. That alone is no
-        # reason to complete the fields again, so we ask whether the announced classes differ.
+        # While the nodes' classes differ, one may store values without the newer fields, so all
+        # fields will need completing again. We also get here if a node has merely not announced its
+        # class yet, which `has_mixed_classes` does not count.
         if entry.complete and self.context.has_mixed_classes():
-            # Another node's class may store values without the newer fields, so all fields will
-            # need completing again.
             return self.context.update_entry(complete=[])
         if usable is None or entry.has(Problem.FAILED):
             return None
@@ -218,12 +218,14 @@ class MigrationDriver:
 
         If it drops `euros` while it adds `cents`, the release that fills one from the other may
         have been skipped. `early_drop_warning` detects such a pair, and we then write a backup
-        first. `is_small=False` makes us wait until that is on disk.
+        first. `back_up` may skip waiting for the disk if a machine is small. We must wait whatever
+        its size, so we pass `is_small=False`.
         """
         lineage, context = self._lineage, self.context
         if warning := early_drop_warning(lineage, release):
             backup = yield from context.back_up(f"drops{lineage.entry.serial}", is_small=False)
             context.cluster.host.log_warn(f"{warning}. The snapshot from before is {backup}")
+            # A node may have been rolled back while we waited, and still need the dropped data.
             if not context.is_shared(release):
                 raise TryAgain
         yield from context.update_entry(**record(lineage, release))
@@ -251,7 +253,8 @@ class MigrationDriver:
     def _is_held_by_old_log(self) -> bool:
         """Whether today's jobs must wait for level 5, or for a conversion that began below it."""
         is_old_level = not self._lineage.transaction.current_rules().computes_writes
-        # `_due_cleanup` has already taken any conversion that began later.
+        # A conversion from level 5 on has `is_computed`, so `_due_cleanup` would have returned a
+        # job for it. Any that we see here is from an old log.
         return is_old_level or bool(self._lineage.entry.converting)
 
     def _finish_old_conversion(self, shared: Release | None) -> Job | None:

@@ -3,10 +3,15 @@
 The machine is *frozen* during such a migration: it takes no writes. If that lasts 20 s, every lock
 with a lease of 10 s would expire, although its holder is alive.
 
-A lease that has ended cannot be brought back, since a read may have seen that. So the leader
-extends all deadlines in advance, a second at a time, and a lease may end up to 1.5 s late. If the
-leader fails, all leases get back the time of the election, as after any outage. The next leader
-then lets the machine take writes.
+A lease that has ended cannot be brought back, since a read may have seen it end. So the leader
+extends all deadlines in advance, a second at a time. A lease may therefore end late by up to
+EXTENSION_MS plus MARGIN_SECONDS.
+
+If the leader fails, `ttl_pause` takes over: each new term extends all leases by the time since the
+old term's last entry. The next leader then ends the freeze.
+
+`migrate` runs in a forked child, which returns its changed items in lists called *pages*. Their
+deadlines lack the extensions since the fork, so `catch_up` adds those.
 
 A *lease* is an item with a deadline in a `Leases` field, which `PausedTtlTable` implements. The
 store `ttl_pause.TABLES` lists such a table once it has had a deadline.
@@ -32,8 +37,8 @@ class FrozenLeases:
     def __init__(self, plan: Plan, now: Callable[[], float], submit: Callable[..., Job]) -> None:
         self._now = now
         self._submit = submit
-        self._covered_until = now()  # the extensions so far make up for a freeze until then
-        self._since_fork_ms = 0  # the sum of those that the child process has not seen
+        self._covered_until = now()  # the start of the freeze, plus all extensions so far
+        self._since_fork_ms = 0  # the sum of the extensions since the child was forked
 
         # The `Leases` tables of the stored version, and those of the new class, in which `migrate`
         # may set the first deadlines.

@@ -6,8 +6,9 @@ to be held. So beside the types, the catalog has *labels*, by path and name:
     {"[].state": {"PAID": "1", "HELD": "2"}}    the members of an enum
     {"[]": {"subject": "title"}}                an attribute that is stored under another name
 
-Within a union, such a path also names the alternative, as in ".pet(Dog).name". The texts of labels
-are both stored and shown in messages, so they must not be reworded.
+Unlike a schema's paths, these also name the alternative of a union, as in ".pet(Dog).name".
+`places` calls that spelling `label`. All texts inside `Labels` are stored and compared as well as
+shown in messages, so they must not be reworded.
 """
 
 from __future__ import annotations
@@ -28,11 +29,11 @@ from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.tagged import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
 
-# The stored data for each name in a program, by path and name: {"[].state": {"PAID": "2"}}.
 Labels = dict[str, dict[str, str]]
 # The label that lists the fields of a record which is used as a key, in their order.
 KEY_FIELDS: Final = "the list of fields"
 FIELD: Final = "the field "  # starts the label of a field in an argument
+# This is advice, not a label. `advice` and `conflicts` recognize it in a loss, to adapt their own.
 REDECLARE: Final = "declare that member again, and put the new ones after it"
 
 
@@ -51,9 +52,11 @@ def labels_of(shape: Shape, is_legacy: bool = False) -> dict[str, Labels]:
 def labels(
     root: Codec, start: str = "", is_legacy: bool = False, is_argument: bool = False
 ) -> Labels:
-    """The members of the enums in a type, and the fields that are stored under another name.
+    """Return the labels of a type, under paths that begin with `start`.
 
-    A timer's arguments have no schema, so their labels also tell how each part is read.
+    They cover enum members, fields that are stored under another name, the order of a key's fields,
+    and the order of a union's alternatives. `is_legacy` gives only those that release 0.8 records.
+    `is_argument` adds `_argument_labels`, because a timer's stored arguments have no schema.
     """
     found: Labels = {}
     for inner_path, codec, is_outermost in places_in(root, is_legacy):
@@ -66,8 +69,7 @@ def labels(
                 for cls in enums
                 for name, member in cls.__members__.items()
             }
-        # `is_outermost` is False where a record only refers to its description at another path:
-        # inside itself, or when it is repeated in a very large type.
+        # A record's fields are not listed again inside itself, or elsewhere in a very large type.
         elif isinstance(codec, RecordCodec) and is_outermost:
             fields = [field for field, _ in codec.fields]
             here = {
@@ -167,7 +169,10 @@ def relabelings(where: str, old: Labels, new: Labels, verb: str = "stored") -> l
 
 
 def replacements(where: str, old: Labels, new: Labels) -> list[str]:
-    """The records in arguments that have lost one field and gained another, as euros for cents."""
+    """Return a loss for each record in an argument that has lost one field and gained another.
+
+    If `cents` replaces `euros`, a waiting timer's amount would no longer reach the method.
+    """
     found = []
     for path in old.keys() & new.keys():
         before = {name for name in old[path] if name.startswith(FIELD)}
@@ -179,7 +184,7 @@ def replacements(where: str, old: Labels, new: Labels) -> list[str]:
 
 
 def renamings(old: Labels, new: Labels) -> list[str]:
-    """The stored data that would get another name, as in "CANCELED to CANCELLED".
+    """Return a text like "CANCELED to CANCELLED" for each new name of the same stored data.
 
     These are not losses. The check of a release only lists them among its changes.
     """
