@@ -226,6 +226,14 @@ def replacing_file(disk: Disk, path: str, pieces: Iterable[bytes]) -> Iterator[s
     disk.fsync_dir(os.path.dirname(path) or ".")
 
 
+def move_files(disk: Disk, source_folder: str, target_folder: str) -> None:
+    """Move all files of a folder into another, durably. Raises OSError."""
+    for name in disk.listdir(source_folder):
+        disk.rename(os.path.join(source_folder, name), os.path.join(target_folder, name))
+    disk.fsync_dir(target_folder)
+    disk.fsync_dir(source_folder)
+
+
 def write_zeros(disk: Disk, fd: int, offset: int, end: int) -> None:
     """Write zeros from `offset` to `end` with real writes. Raises OSError.
 

@@ -17,6 +17,7 @@ from pyraft_fast._base.limits import MIB
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._server.snapshots.snapshot import copy_and_answer
 from pyraft_fast._storage import snapshot
+from pyraft_fast._storage.disk import move_files, replace_file
 from pyraft_fast._storage.manifest import record_synced, synced_offset, write_manifest
 from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.outcomes import OutcomeFiles
@@ -167,6 +168,16 @@ def test_the_copy_of_a_snapshot_is_whole_and_stays() -> None:
         assert disk.copy()[path] in ([data] if is_done else [data, b"older"])
 
 
+def test_moved_files_stay() -> None:
+    def move(disk: StrictDisk) -> None:
+        disk.make_folder(f"{FOLDER}/new")
+        replace_file(disk, f"{FOLDER}/new/backup", [b"data"])
+        move_files(disk, f"{FOLDER}/new", FOLDER)
+
+    for disk, is_done in power_cuts(move, {}):
+        assert disk.copy().get(f"{FOLDER}/backup") == b"data" or not is_done
+
+
 def test_synced_outcomes_stay() -> None:
     """That includes those in a file that was rotated before they were synced."""
 
@@ -239,6 +250,7 @@ RECOVERY = [test_recovery_keeps_the_old_files_and_ends_with_the_new_ones]
 CAUGHT_BY = {
     "_consensus.log.rescue:rescue": RECOVERY,
     "_consensus.log.rescue:finish": RECOVERY,
+    "_storage.disk:move_files": [test_moved_files_stay],
     "_storage.disk:replacing_file": [test_the_copy_of_a_snapshot_is_whole_and_stays],
     "_storage.manifest:write_manifest": [test_a_manifest_names_no_segment_that_can_be_lost],
     "_storage.old_files:OldFiles.delete_all": [test_old_segments_go_oldest_first],
