@@ -50,7 +50,6 @@ from pyraft_fast.machines._feed.feed import BufferedChange, Position, StateCopy,
 from pyraft_fast.machines._feed.frozen import LazyItems, key_of
 from pyraft_fast.machines._instance import changed_key
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._reading import waiting_read
 from pyraft_fast.machines._state.fields import StoredFields
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
@@ -380,5 +379,5 @@ def until(
 
     # The read needs the timeout too. During a rollout it waits for the newest version to become
     # active, without calling the condition.
-    attempt = waiting_read(machines.lineage_of(kind), until, seconds, TIMED_OUT)
+    attempt = machines.reading(kind, until, patience=(seconds, TIMED_OUT))
     return Condition(read("until", attempt), seconds)

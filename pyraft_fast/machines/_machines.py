@@ -41,7 +41,7 @@ from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._feed.feed import Feed
 from pyraft_fast.machines._instance import make_machine
 from pyraft_fast.machines._preview import preview
-from pyraft_fast.machines._reading import settled_read
+from pyraft_fast.machines._reading import settled_read, waiting_read
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state_report import report_state
@@ -81,6 +81,7 @@ class Machines:
     def __init__(
         self,
         node: MachineHost,
+        is_checked: bool = False,  # a released parameter, which has no effect
         in_direct_read: Callable[[], bool] = bool,
         cluster: Callable[[], int] = int,
     ) -> None:
@@ -297,10 +298,18 @@ class Machines:
 
         return self.reading(release.shape.kind, state)()
 
-    def reading(self, kind: type[M], look: Callable[[M], Any]) -> Callable[[], Any]:
-        """Return a function that runs `look(machine)` as a read, and may raise TryAgain."""
-        return settled_read(self.lineage_of(kind), look)
+    def reading(
+        self,
+        kind: type[M],
+        look: Callable[[M], Any],
+        patience: tuple[float | None, Any] | None = None,
+    ) -> Callable[[], Any]:
+        """Return a function that runs `look(machine)` as a read of the newest class.
 
-    def lineage_of(self, kind: type[Machine]) -> Lineage:
-        """All versions of a class on this node. Raises ConfigError if it has none."""
-        return self.versions.lineages[self.find(kind).machine_name]
+        Until that class is in charge, the function raises TryAgain. With `patience`, it blocks its
+        caller instead: that is a timeout in seconds, and the result to give after it.
+        """
+        lineage = self.versions.lineages[self.find(kind).machine_name]
+        if patience is None:
+            return settled_read(lineage, look)
+        return waiting_read(lineage, look, *patience)

@@ -14,10 +14,8 @@ from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar
 from pyraft_fast.errors import CommandError as CommandError  # earlier releases offered it here
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._indexes.binding import IndexBinding
-from pyraft_fast.machines._indexes.entries import (
-    BY_KEY,
-    Layout,
-)
+from pyraft_fast.machines._indexes.entries import BY_KEY, Layout
+from pyraft_fast.machines._indexes.entries import Entries as Entries  # a released name
 from pyraft_fast.machines._indexes.query import Query
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
