@@ -68,7 +68,7 @@ class Disk(Protocol):
     def pread(self, fd: int, size: int, offset: int) -> bytes:
         """Read up to `size` bytes. A short read does not always mean the end of the file."""
 
-    def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int) -> int:
+    def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int, /) -> int:
         """Write at `offset`, extending the file if needed. Returns the number of bytes written."""
 
     def allocate(self, fd: int, size_bytes: int) -> None:
@@ -124,8 +124,8 @@ class OsDisk:
     def pread(self, fd: int, size: int, offset: int) -> bytes:
         return os.pread(fd, size, offset)
 
-    def pwrite(self, fd: int, data: bytes | bytearray | memoryview, offset: int) -> int:
-        return os.pwrite(fd, data, offset)
+    # It runs for every entry with a handler's write, so we spare it a wrapper.
+    pwrite = staticmethod(os.pwrite)
 
     def allocate(self, fd: int, size_bytes: int) -> None:
         allocate(fd, size_bytes)
