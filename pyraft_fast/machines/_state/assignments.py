@@ -36,8 +36,7 @@ class AssignedDict:
 
     def __setitem__(self, key: Any, value: Any) -> None:
         # Only the object that is already there keeps its expiry, as after `+=` on a list. So `+= 1`
-        # removes the expiry here, although it would keep it in a stored table. `update` and `|=`
-        # bypass this method, so the items that they replace keep theirs.
+        # removes the expiry here, although it would keep it in a stored table.
         if self.ttls and self.plain.get(key) is not value:
             self.ttls.pop(key, None)
         self.plain[key] = value
