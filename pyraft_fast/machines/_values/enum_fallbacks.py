@@ -14,6 +14,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyraft_fast.machines._values.plain import encode
+
 
 def merge_changes(old: Any, read: Any, new: Any) -> Any:
     """Apply the differences between `read` and `new` to `old`.
@@ -23,7 +25,8 @@ def merge_changes(old: Any, read: Any, new: Any) -> Any:
 
     Raises TypeError if a changed dict has lost a key when it was read.
     """
-    if new == read:
+    # `==` would miss a change from 1 to True or a new order of keys, and see a change in every NaN.
+    if encode(new) == encode(read):
         return old
     if {type(old), type(read), type(new)} != {dict}:
         return new

@@ -175,6 +175,34 @@ def test_an_enums_fallback_replaces_a_newer_member_only_where_it_is_changed() ->
     )
 
 
+@pytest.mark.parametrize(
+    ("kind", "before", "after"),
+    [
+        (int | bool, 1, True),
+        (list[int | float], [1], [1.0]),
+        (dict[str, int], {"a": 1, "b": 2}, {"b": 2, "a": 1}),
+    ],
+)
+def test_a_change_to_an_equal_value_is_stored_beside_an_enums_fallback(kind, before, after) -> None:
+    class Older(Enum):
+        BOOKED = 1
+
+        @classmethod
+        def _missing_(cls, value):
+            return cls.BOOKED
+
+    older = {"t": dict[str, account(("state", Older), ("extra", kind))]}
+    new = account(("state", OLD), ("extra", kind))
+    second = deployed(deployed(None, older), {"t": dict[str, new]})
+    second(lambda m: m.t.update(ann=new(1, OLD.CANCELLED, before)))
+
+    first = deployed(second, older)
+    first(lambda m: setattr(m.t["ann"], "extra", after))
+
+    stored = deployed(first, {"t": dict[str, new]})(lambda m: m.t["ann"])
+    assert repr(stored) == repr(new(1, OLD.CANCELLED, after))
+
+
 def test_an_enums_fallback_never_replaces_the_keys_of_newer_members() -> None:
     class Older(Enum):
         BOOKED = 1
