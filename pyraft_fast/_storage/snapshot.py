@@ -583,13 +583,20 @@ def _decode_meta(path: str, record: bytes) -> Meta:
         if values["version"] not in VERSIONS_KNOWN:
             raise NewerFile(f"its format {values['version']} is not known to this program")
         sessions = {incarnation: (start, batch) for incarnation, start, batch in values["sessions"]}
-        level_min = max((level for level in (6, 7) if values.get(f"is_level_{level}")), default=0)
-        values = {**Meta._field_defaults, "level": level_min, **values, "sessions": sessions}
+        values.setdefault("level", _flagged_level(values))
+        values = {**Meta._field_defaults, **values, "sessions": sessions}
         return convert([values[name] for name in Meta._fields], Meta, "a field")
     except NewerFile as error:
         raise too_new(path, error) from error
     except (StorageError, ProtocolError, KeyError, TypeError, ValueError) as error:
         raise _damaged(path, 0, f"its head is malformed ({error})") from error
+
+
+def _flagged_level(values: dict[str, Any]) -> int:
+    """The level that a snapshot of release 0.9 or earlier is known to have reached, or else 0."""
+    if values.get("is_level_7"):
+        return 7
+    return 6 if values.get("is_level_6") else 0
 
 
 def _damaged(path: str, offset: int, reason: str) -> DamagedFile:

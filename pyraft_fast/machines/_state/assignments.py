@@ -50,6 +50,15 @@ class AssignedDict:
         self._forget_expiries(key for key in items if self.plain.get(key) is not items[key])
         self.plain.update(items)
 
+    def __ior__(self, other: Any) -> AssignedDict:
+        if isinstance(self.plain, Counter):
+            # It keeps the larger of two counts, and removes those that are not positive.
+            self.plain |= _unwrapped(other)
+            self._forget_expiries(self.ttls.keys() - self.plain.keys())
+        else:
+            self.update(_unwrapped(other))
+        return self
+
     def __delitem__(self, key: Any) -> None:
         del self.plain[key]
         self._forget_expiries([key])
@@ -108,15 +117,11 @@ def _forward(name: str) -> Callable[..., Any]:
     """Return a method that passes the operator `name` on to the wrapped dict."""
 
     def method(self: AssignedDict, *args: Any) -> Any:
-        if name == "__ior__" and not isinstance(self.plain, Counter):
-            self.update(*map(_unwrapped, args))
-            return self
-
         found = getattr(self.plain, name, lambda *_: NotImplemented)(*map(_unwrapped, args))
         if found is not self.plain:
             return found
 
-        # This was an operator like `|=`. Those of a Counter remove counts that are not positive.
+        # This was an operator like `-=`. Those of a Counter remove counts that are not positive.
         if isinstance(found, Counter):
             self._forget_expiries(self.ttls.keys() - found.keys())
         return self  # the attribute must keep the wrapper, with its `ttls`
@@ -139,7 +144,6 @@ for _name in (
     "sub",
     "and",
     "pos",
-    "ior",
     "iadd",
     "isub",
     "iand",
