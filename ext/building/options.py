@@ -67,6 +67,9 @@ def compiler_flags() -> list[str]:
         flags.append(UNOPTIMIZED_SETUP)
     if not TRACE:
         flags += ["-Wno-all", "-w"]  # looking for warnings takes a tenth of the time
+        if is_gcc():
+            # Tracing each token back through its macros only improves GCC's messages.
+            flags.append("-ftrack-macro-expansion=0")
     if os.environ.get("PYRAFT_FAST_POSIX"):
         flags.append("-DPYRAFT_FAST_POSIX")  # see ext/platform/platform.h
     return flags

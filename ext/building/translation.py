@@ -3,6 +3,7 @@
 import gc
 import hashlib
 import multiprocessing
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -56,12 +57,16 @@ def translate() -> list[Extension]:
     # From Python 3.14 on, the processes that Cython starts would otherwise run setup.py anew.
     multiprocessing.set_start_method("fork", force=True)
     gc.set_threshold(200_000)  # Cython builds large trees, and keeps them to the end
-    helpers = _extension(CYTHON_HELPERS, [])
-    return [
-        *_with_cython([_native(path) for path in sources["pyx"]], NATIVE_DIRECTIVES),
-        *_with_cython([*map(_typed, sources["cython"]), helpers], TYPED_DIRECTIVES),
-        *_with_mypyc([str(path) for path in sources["mypyc"]]),
-    ]
+    native = [_native(path) for path in sources["pyx"]]
+    typed = [*map(_typed, sources["cython"]), _extension(CYTHON_HELPERS, [])]
+
+    # mypyc uses only one processor, so Cython works at the same time. It is mypyc that stays in
+    # this process, because on a Mac it changes the linker's settings for the rest of the build.
+    with ProcessPoolExecutor(1) as child:
+        from_native = child.submit(_with_cython, native, NATIVE_DIRECTIVES)
+        from_typed = child.submit(_with_cython, typed, TYPED_DIRECTIVES)
+        from_mypyc = _with_mypyc([str(path) for path in sources["mypyc"]])
+        return [*from_native.result(), *from_typed.result(), *from_mypyc]
 
 
 def _extension(name: str, sources: list[str]) -> Extension:
