@@ -192,6 +192,7 @@ EXACT_CLASSES: Final = 10
 TYPED_REPEATS: Final = 10
 SWALLOWED_WAITS: Final = 10  # a machine's write is undone even if it catches its own `wait`
 REMOVED_EXPIRIES: Final = 10  # a dict assigned to a machine's field forgets a removed key's expiry
+KEPT_UNKNOWN: Final = 10  # a machine's write keeps unknown fields even if a handler calls it
 RECORDED_DROPS: Final = 10  # the catalog says which removed fields all nodes want deleted
 RESERVED_MEMBERS: Final = 10  # the catalog has the enum members that only some nodes declare
 FROZEN_LEASES: Final = 10  # leases are extended while a migration keeps them from being renewed

@@ -10,7 +10,7 @@ cdef Py_ssize_t LARGE_BYTES_MIN
 @cython.locals(checks_constraints=bint)
 cpdef encode_declared(MachineTransaction transaction, ValueType form, value, before)
 @cython.locals(transaction=MachineTransaction, may_inherit=bint)
-cpdef encode_for_log(EncodedStore view, ValueType form, str name, value, before)
+cpdef encode_with_unknown(EncodedStore view, ValueType form, str name, value, before)
 @cython.locals(transaction=MachineTransaction, notes=Purpose)
 cdef _save_unknown_fields_of_replaced(EncodedStore view, ValueType form, str name)
 cdef _without_dropped(EncodedStore view, ValueType form, stored)

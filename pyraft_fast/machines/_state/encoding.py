@@ -1,4 +1,4 @@
-"""Encodes an item for the log, without losing the parts that only another release can read.
+"""Encodes an item without losing the parts that only another release can read.
 
 Suppose a newer release has stored {"state": "open", "note": "fragile"}, and our `Order` has no
 `note`. The decoded object has no room for that unknown field, so encoding it would lose the note.
@@ -19,8 +19,8 @@ A record gets its unknown fields by the first of these rules that applies:
 Unknown fields are rare, so tracking begins only when a write meets one, which sets
 `transaction.has_unknown`.
 
-The result depends on this node's program, so only a write in the pipeline uses `encode_for_log`. A
-write that every node runs uses `encode_declared`, which does not keep unknown fields.
+Writes use `encode_with_unknown`. But below level 10, a write that every node runs must store the
+same bytes as release 0.9, so it uses `encode_declared`, which does not keep unknown fields.
 
 In this module, `before` is the stored value from which `value` was decoded, or None if the command
 has assigned `value`.
@@ -51,7 +51,9 @@ def encode_declared(
     return form.keep_legacy(value, before, checks_constraints)
 
 
-def encode_for_log(view: EncodedStore, form: ValueType, name: str, value: Any, before: Any) -> Any:
+def encode_with_unknown(
+    view: EncodedStore, form: ValueType, name: str, value: Any, before: Any
+) -> Any:
     """Encode the item `name` with its unknown fields, and warn if a large value has grown.
 
     Unknown enum members are kept only in a value that was changed in place. An assigned value has

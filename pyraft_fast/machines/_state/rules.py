@@ -79,6 +79,8 @@ class MachineRules:
         self.undoes_swallowed_waits = level >= rules.SWALLOWED_WAITS
         # Even in such a write, a dict that was assigned to a field forgets a removed key's expiry.
         self.forgets_removed_expiries = level >= rules.REMOVED_EXPIRIES
+        # Even such a write keeps the fields and enum members that only another release knows.
+        self.keeps_unknown = level >= rules.KEPT_UNKNOWN
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

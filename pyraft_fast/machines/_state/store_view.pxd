@@ -1,7 +1,8 @@
 cimport cython
 
 from pyraft_fast.machines._state.encoded_store cimport EncodedStore
-from pyraft_fast.machines._state.encoding cimport encode_declared, encode_for_log
+from pyraft_fast.machines._state.encoding cimport encode_declared, encode_with_unknown
+from pyraft_fast.machines._state.transaction cimport MachineTransaction
 from pyraft_fast.machines._values.purpose cimport Purpose
 from pyraft_fast.machines._values.value_type cimport ValueType
 
@@ -18,6 +19,8 @@ cdef class StoreView(EncodedStore):
     cdef _note_use(self, str name)
     @cython.locals(form=ValueType, notes=Purpose, has_made_up_default=bint)
     cdef _decode(self, str name, stored)
+    @cython.locals(transaction=MachineTransaction)
+    cdef bint _keeps_unknown(self) except -1
     @cython.locals(form=ValueType)
     cpdef assign(self, str name, value)
     cpdef remove(self, str name)

@@ -19,7 +19,7 @@ import msgspec
 
 from pyraft_fast.errors import CommandError, NeedsServingThread, TryAgain
 from pyraft_fast.machines._state.encoded_store import EncodedStore
-from pyraft_fast.machines._state.encoding import encode_declared, encode_for_log
+from pyraft_fast.machines._state.encoding import encode_declared, encode_with_unknown
 from pyraft_fast.machines._state.migrate_signals import Misread
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.messages import explained
@@ -102,7 +102,7 @@ class StoreView(EncodedStore):
         if has_made_up_default and not self._stores_generated_default(form):
             self.refuse_incomplete(f"{self.store_name}[{name!r}]", name)
 
-        if self.overlay is not None:  # only a write in the pipeline keeps unknown fields
+        if self._keeps_unknown():
             if notes.has_unknown or (self.transaction.has_unknown and form.has_records):
                 # Decode it again, now recording which object has which unknown fields. Doing that
                 # the first time would slow down all the writes that meet none. Once the write has
@@ -125,6 +125,15 @@ class StoreView(EncodedStore):
                 if notes.lacks_generated:
                     self.own_changes.note_change(name)
         return value
+
+    def _keeps_unknown(self) -> bool:
+        """Whether the command keeps unknown fields. Reads and dry runs store none, and need not."""
+        if self.overlay is not None:
+            return True
+        transaction = self.transaction
+        if not transaction.is_write:
+            return False
+        return transaction.rules.keeps_unknown and transaction.is_replicated_write()
 
     def _stores_generated_default(self, form: ValueType) -> bool:
         """Whether the command will store a default that decoding has just made up.
@@ -239,7 +248,7 @@ class StoreView(EncodedStore):
         Call it before the value leaves `held`. After `self.done[k] = self.open.pop(k)`, the record
         must not pass for a new one, which would inherit the unknown fields of `done[k]`.
         """
-        if self.overlay is not None and name in self.held and name not in self.assigned_names:
+        if self._keeps_unknown() and name in self.held and name not in self.assigned_names:
             form = self.codec_of(name)
             if form.has_records and self.transaction.keeps_fetched:
                 self.transaction.fetched.append((form, self.held[name]))
@@ -262,9 +271,9 @@ class StoreView(EncodedStore):
         names the item.
         """
         try:
-            if self.overlay is None:
-                return encode_declared(self.transaction, form, value, before)
-            return encode_for_log(self, form, name, value, before)
+            if self._keeps_unknown():
+                return encode_with_unknown(self, form, name, value, before)
+            return encode_declared(self.transaction, form, value, before)
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
                 f"{self.transaction.command} cannot store {self.store_name}[{name!r}] "

@@ -203,13 +203,14 @@ class MachineTransaction:
 
     def commit(self) -> None:
         """Capture the changes for the log, or else store them. Call `settle` first."""
+        if self.has_unknown:
+            self.unknown.report(self.command)
+
         databases = self.databases
         if self.captured is not None:
             for write_set in self.write_sets:
                 if write_set.changes or write_set.deadlines:
                     write_set.capture(self.captured)
-            if self.has_unknown:
-                self.unknown.report(self.command)
             return
 
         # This write has bypassed the pipeline, so the results in flight rest on a stale state.

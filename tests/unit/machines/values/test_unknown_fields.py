@@ -29,6 +29,11 @@ def rolled_back() -> Bench:
     return release(Old, first)
 
 
+def from_a_handler(bench: Bench, change: Callable[[Any], Any]) -> None:
+    bench.store.tracker.is_applying = True
+    bench.directly(change)
+
+
 def copy_and_change(m: Any) -> None:
     m.t["b"].name, m.t["x"] = "changed", deepcopy(m.t["b"])
 
@@ -57,14 +62,22 @@ def change_and_copy(m: Any) -> None:
         (lambda m: m.t.update(a=replace(m.t.pop("a"), name="new")), "a", "", LOST),
     ],
 )
+@pytest.mark.parametrize("run", [Bench.__call__, from_a_handler])
 def test_a_record_gets_unknown_fields_by_the_rule_and_a_new_one_is_logged(
-    caplog: pytest.LogCaptureFixture, change: Callable[[Any], Any], key, owner, logged
+    caplog: pytest.LogCaptureFixture, run, change: Callable[[Any], Any], key, owner, logged
 ) -> None:
     old = rolled_back()
-    old(change)
+    run(old, change)
     assert release(New, old)(lambda m: m.t[key].owner) == owner
     line = f"in m.t[{key!r}]. The field 'owner', which this release does not know, {logged}"
     assert [line in message for message in caplog.messages] == ([True] if logged else [])
+
+
+@pytest.mark.parametrize(("level", "owner"), [(9, ""), (10, "ann")])
+def test_a_write_that_a_handler_calls_keeps_unknown_fields_from_level_10(level, owner) -> None:
+    old = Bench(machine({"t": dict[str, Old]}), before=rolled_back(), level=level)
+    from_a_handler(old, lambda m: m.t["a"].name)
+    assert release(New, old)(lambda m: m.t["a"].owner) == owner
 
 
 def test_repeated_losses_are_logged_ever_less_often_and_failed_writes_never(caplog) -> None:
