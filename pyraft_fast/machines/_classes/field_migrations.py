@@ -38,7 +38,7 @@ class FieldMigration(NamedTuple):
 
     # The path of the converted values, such as "orders[]". If it is set, a conversion fails when it
     # loses a stored field that `old` lacks, and the error names that field by its path.
-    # `checked_converter` in `_versions` sets it, except for timers.
+    # `checked_converter` in `_versions` sets it. The conversions in old logs go unchecked.
     checked_path: str = ""
 
 

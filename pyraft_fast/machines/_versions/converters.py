@@ -170,13 +170,12 @@ def checked_converter(release: Release, field: str, entry: CatalogEntry) -> Fiel
     # A timer's arguments have the types of the write that it calls, so it gets its own checks.
     if isinstance(table, TimerTable):
         function = _checking_timers(converter, table, partial(timer_losses, release, entry=entry))
-        return converter._replace(function=like_a_command(decimals, function))
+    else:
+        function = _checking_enums(converter, release.view_of(field).form_of(field))
+        # If the return annotation is a record, None can only be a mistake.
+        if converter.returns_record:
+            function = _refusing_none(function)
 
-    form = release.view_of(field).form_of(field)
-    function = _checking_enums(converter, form)
-    # If the return annotation is a record, None can only be a mistake.
-    if converter.returns_record:
-        function = _refusing_none(function)
     path = field if table is None else f"{field}[]"
     return converter._replace(function=like_a_command(decimals, function), checked_path=path)
 

@@ -74,6 +74,12 @@ class RecordLowering(RecordLayout):
             self._check_whole(value, purpose)
         if self.has_more_than_fields or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
+        # A converter gets a timer's arguments as plain data, which look like a TypedDict's value.
+        # But they also hold the fields of other releases, and those must stay.
+        if purpose.is_converted and self._class is dict:
+            for key in value:
+                if key not in self._names:
+                    data.setdefault(key, value[key])
 
         # A stored record must not depend on defaults, which a later release may change. A round
         # trip fills them in, or raises if a required field is absent.

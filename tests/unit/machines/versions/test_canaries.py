@@ -1,9 +1,14 @@
 """A canary is a release on only some nodes. It is never recorded, but its data stay."""
 
+from dataclasses import make_dataclass
+from typing import NamedTuple, TypedDict
+
 import pytest
 
-from pyraft_fast import converts
+from pyraft_fast import Timers, converts, write
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._classes.machine import EPOCH
+from pyraft_fast.machines._classes.timers import Timer
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release
 
@@ -48,3 +53,38 @@ def test_a_converter_does_not_overwrite_a_field_that_a_canary_has_filled(kind, v
     with pytest.raises(CommandError, match="would overwrite the data in u"):
         migrated(filled="u")
     assert migrated(filled="t")(lambda m: m.u == value)
+
+
+def reminding(kind):
+    def remind(self, who: kind) -> None: ...
+
+    return {"remind": write(remind)}
+
+
+@pytest.mark.parametrize("make", [make_dataclass, NamedTuple, lambda n, f: TypedDict(n, dict(f))])
+def test_a_converted_timer_keeps_the_unknown_fields_of_its_arguments(make):
+    short, long = make("Who", [("id", int)]), make("Who", [("id", int), ("phone", str)])
+    old = Bench(machine({"t": Timers}, reminding(list[long]))).migrate()
+    old(lambda m: m.t.after(5, key="a").remind([long(id=1, phone="555")]))
+
+    new = release(old, {"t": Timers}, reminding(list[short]) | converter(Timer, "t")).migrate()
+    assert new(lambda m: m.t["a"].arguments) == old(lambda m: m.t["a"].arguments)
+
+
+def test_a_converter_that_makes_timers_from_records_must_take_or_drop_a_canarys_field():
+    def migrated(kind, **options):
+        def to_timer(job: kind) -> Timer:
+            return Timer(job.command, [getattr(job, "phone", "")], EPOCH, 0, "")
+
+        body = reminding(str) | {"step": converts("u", source="t")(to_timer)}
+        return release(old, {"u": Timers}, body, **options).migrate()(lambda m: m.u["a"].arguments)
+
+    command = ("command", str, "remind")
+    short, long = account(command), account(command, ("phone", str, ""))
+    old = after_canary(
+        holding(short, short(1)), {"t": dict[str, long]}, lambda m: setattr(m.t["a"], "phone", "5")
+    )
+    with pytest.raises(CommandError, match=r"stored 'phone'.*drops=\['u\[\].phone'\]"):
+        migrated(short)
+    assert migrated(long) == ["5"]
+    assert migrated(short, drops=["u[].phone"]) == [""]
