@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from functools import partial
@@ -103,6 +104,9 @@ def test_versions_names_a_removed_field_until_it_is_dropped(tmp_path: Path) -> N
             backup = tmp_path / f"{has_phone}.backup"
             assert command("backup", address, backup)[0] == 0
             assert (b"555-0100" in backup.read_bytes()) == has_phone
+
+        (snapshot,) = re.findall(r"snapshot from before is (\S+)", dev.text())
+        assert b"555-0100" in Path(snapshot).read_bytes()
 
 
 if __name__ == "__main__":

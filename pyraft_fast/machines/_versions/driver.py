@@ -25,9 +25,13 @@ from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.lineage import Job
 from pyraft_fast.machines._versions.migration_job import MigrationJob
 from pyraft_fast.machines._versions.problems import Problem, failure_text
-from pyraft_fast.machines._versions.recording import is_recorded, record, with_new_members
+from pyraft_fast.machines._versions.recording import (
+    is_recorded,
+    new_drops,
+    record,
+    with_new_members,
+)
 from pyraft_fast.machines._versions.release import Release
-from pyraft_fast.machines._versions.renames import early_drop_warning
 from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
 from pyraft_fast.machines._versions.steps import step_words
 
@@ -216,15 +220,17 @@ class MigrationDriver:
     def _record(self, release: Release) -> Job:
         """Record a shared class, after which its `drops` take effect.
 
-        If it drops `euros` while it adds `cents`, the release that fills one from the other may
-        have been skipped. `early_drop_warning` detects such a pair, and we then write a backup
-        first. `back_up` may skip waiting for the disk if a machine is small. We must wait whatever
-        its size, so we pass `is_small=False`.
+        Its author may count on a job to have copied `euros` into `cents`, but these data may come
+        from a backup that is older than that job. We cannot tell, so every drop gets a snapshot.
         """
         lineage, context = self._lineage, self.context
-        if warning := early_drop_warning(lineage, release):
+        if paths := new_drops(lineage, release):
+            # With `is_small=False`, we wait for the disk whatever the machine's size.
             backup = yield from context.back_up(f"drops{lineage.entry.serial}", is_small=False)
-            context.cluster.host.log_warn(f"{warning}. The snapshot from before is {backup}")
+            context.cluster.host.log_warn(
+                f"this release deletes {', '.join(paths)} from {lineage.name}. The snapshot from "
+                f"before is {backup}; delete it once you are sure that you do not need those data"
+            )
             # A node may have been rolled back while we waited, and still need the dropped data.
             if not context.is_shared(release):
                 raise TryAgain

@@ -109,6 +109,22 @@ def is_recorded(lineage: Lineage, release: Release) -> bool:
     return has_defaults and has_drops and entry.labels == release.labels
 
 
+def new_drops(lineage: Lineage, release: Release) -> list[str]:
+    """Return the paths at which stored data may be deleted once this class is recorded.
+
+    A path counts even if the catalog has never had it, since a release on only some nodes may have
+    stored that field.
+    """
+    entry = lineage.entry
+    schema = entry.schema_with_removed
+    begun = {*entry.drops, *entry.dropped}
+    return sorted(
+        path
+        for path, field in release.dropped.items()
+        if path not in begun and field in schema and lineage.holds(field, schema)
+    )
+
+
 def _description_to_record(release: Release) -> Description:
     """Return the current description, unless the level still demands the entry's legacy one."""
     return release.current if release.rules.has_own_codecs else release.description

@@ -52,12 +52,20 @@ def test_a_drop_beside_a_new_field_is_reported_and_its_data_are_saved(old, snaps
     assert not new.versions.warnings()
 
 
-def test_other_drops_leave_no_copy(old, snapshots):
-    in_order = dropping(deployed(old, EUROS, CENTS).migrate(), CENTS)
+def test_a_drop_that_looks_harmless_saves_its_data_too(old, snapshots):
+    unfilled = dropping(deployed(old, EUROS, CENTS).migrate(), CENTS)
     unrelated = dropping(old, ("cents", Annotated[int, Stored(name="cents")], 0))
-    for new in (in_order, unrelated, dropping(old), dropping(None, CENTS)):
+    for new in (unfilled, unrelated, dropping(old), dropping(deployed(old).migrate())):
         assert not new.versions.warnings()
         new.migrate()
+    assert [b"euros" in seat for seat in snapshots] == [True] * 4
+
+
+def test_a_drop_with_nothing_to_delete_saves_no_snapshot(old, snapshots):
+    done = dropping(old).migrate()
+    snapshots.clear()
+    for before in (None, deployed(None, EUROS).migrate(), done):
+        dropping(before, CENTS).migrate()
     assert not snapshots
 
 
