@@ -47,6 +47,7 @@ from pyraft_fast.machines._versions.compatibility import evolution_of, is_timers
 from pyraft_fast.machines._versions.labels import renamings
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.registry import Registry
+from pyraft_fast.machines._versions.renames import early_drop_warnings
 from pyraft_fast.machines._versions.schema import OPTIONAL, record_fields
 
 DEFINITIONS_SHOWN: Final = 10
@@ -104,7 +105,11 @@ def forecast(
         if not lineage.entry.version and not lineage.version:
             changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
         removals, notes = _evolution(lineage)
-        notes += [*advice.misread_calls(lineage), *_unfilled(lineage)]
+        notes += [
+            *advice.misread_calls(lineage),
+            *_unfilled(lineage),
+            *early_drop_warnings(lineage),
+        ]
         try:
             _migrate(store, machines, lineage, changes, notes)
         except CommandError as error:

@@ -34,7 +34,7 @@ from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.lineage import Lineage, OldLogs
 from pyraft_fast.machines._versions.local import local_entries
 from pyraft_fast.machines._versions.outlines import Outlines
-from pyraft_fast.machines._versions.renames import early_drop_warning, open_questions
+from pyraft_fast.machines._versions.renames import early_drop_warnings, open_questions
 from pyraft_fast.machines._versions.status import VersionStatus
 from pyraft_fast.machines._versions.steps import MigrationSteps, Step
 from pyraft_fast.machines._versions.timer_reads import TimerReader
@@ -144,13 +144,7 @@ class Registry(MachineVersions):
         ]
         for lineage in self.lineages.values():
             warnings += advice.warnings(lineage)
-            release = lineage.releases.get(lineage.version)
-            if (
-                release
-                and not lineage.conflict
-                and (warning := early_drop_warning(lineage, release))
-            ):
-                warnings.append(warning)
+            warnings += early_drop_warnings(lineage)
         return warnings
 
     def questions(self) -> list[str]:

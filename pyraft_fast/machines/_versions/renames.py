@@ -11,7 +11,7 @@ The program can settle the question in three ways:
 - `Stored(name="title")` on `headline` declares a rename, so no stored field is removed or added.
 - `Stored(name="headline")`, with the field's own name, declares that it is unrelated.
 - `drops` declares that the titles are no longer wanted. But its author may count on an earlier
-  release to have copied them, which these data have skipped. So `early_drop_warning` still warns.
+  release to have copied them, which these data have skipped. So `early_drop_warnings` still warns.
 """
 
 from __future__ import annotations
@@ -68,21 +68,25 @@ def open_questions(databases: Databases[Store], lineages: Mapping[str, Lineage])
     ]
 
 
-def early_drop_warning(lineage: Lineage, release: Release) -> str:
-    """Return a warning if a class drops a field while it adds an unexplained one, or "".
+def early_drop_warnings(lineage: Lineage) -> Iterator[str]:
+    """Yield a warning if the class in charge drops a field while it adds an unexplained one.
 
     Release 2 adds `cents` and fills it, and release 3 drops `euros`. On a backup of release 1, that
     deletes the only prices. We cannot refuse it, because a release that replaces a field with an
     unrelated one looks the same, and a published manual tells programs to do that.
     """
+    release = lineage.releases.get(lineage.version)
+    if release is None or lineage.conflict:
+        return
     if not release.dropped or release.schema == lineage.entry.schema:
-        return ""
+        return
+
     dropped = [path for path in _removed(lineage, release) if path in release.dropped]
     added = dict(_added(lineage, release))
     if not (dropped and added):
-        return ""
+        return
     example = min(added)
-    return (
+    yield (
         f"this release deletes {_listed(dropped)} from {lineage.name}, but these data have never "
         f"had {_listed([*added])}. If an earlier release fills the new fields from the old ones, "
         "it must run first. If they are unrelated, say so for each new field, as in "

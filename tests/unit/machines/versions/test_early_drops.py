@@ -6,6 +6,7 @@ from typing import Annotated
 import pytest
 
 from pyraft_fast import Stored
+from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.local import LocalContext
 from tests.unit.machines.bench import Bench, machine
@@ -50,6 +51,12 @@ def test_a_drop_beside_a_new_field_is_reported_and_its_data_are_saved(old, snaps
     assert b"euros" not in new.migrate()(lambda m: m.t.data["a"])
     assert [b"euros" in seat for seat in snapshots] == [True]
     assert not new.versions.warnings()
+
+
+def test_the_check_before_a_deploy_gives_the_same_warning(old):
+    new = dropping(old, CENTS)
+    (warning,) = new.versions.warnings()
+    assert forecast(new.store, new.versions, {})["warnings"] == [warning]
 
 
 def test_a_drop_that_looks_harmless_saves_its_data_too(old, snapshots):
