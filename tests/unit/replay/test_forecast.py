@@ -6,7 +6,8 @@ from uuid import UUID, uuid4
 
 import pytest
 
-from pyraft_fast import Timers, converts
+from pyraft_fast import Index, Timers, converts
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._versions import completion
@@ -131,3 +132,19 @@ def test_the_removal_of_an_empty_field_of_timers_is_warned_about() -> None:
     bench = Bench(machine({"t": dict[str, int]}), before=first)
     [warning] = forecast(bench.store, bench.versions, {})["warnings"]
     assert "m.later must stay empty during the rollout" in warning
+
+
+@pytest.mark.parametrize("count", [2, thresholds.migrated_items_max + 1])
+def test_duplicates_that_a_converter_makes_are_reported_and_stay(count: int) -> None:
+    kind = account()
+
+    def at_least_one(old: kind) -> kind:
+        return kind(max(old.cents, 1))
+
+    fields, index = {"t": dict[int, kind]}, {"by": Index("t", "cents", unique=True)}
+    old = Bench(machine(fields, index)).migrate()
+    old(lambda m: m.t.update({number: kind(number) for number in range(count)}))
+    new = release(old, fields, index | {"step": converts("t")(at_least_one)})
+    [warning] = forecast(new.store, new.versions, {})["warnings"]
+    assert "m.by is unique" in warning and "such as 0 and 1" in warning
+    assert new(lambda m: m.by[1].keys()) == [0, 1]
