@@ -113,10 +113,11 @@ class MigrationJob:
         """Send the converted items ahead. The write pipeline then runs `migrate` like a write."""
         lineage, release = self._lineage, migration.release
         with ExitStack() as stack:
-            for converter in () if is_small else migration.conversions.values():
+            if not is_small:
                 # Until `close`, each item that a command writes is queued for converting again.
-                converter.follow()
-                stack.callback(converter.close)
+                for converter in migration.conversions.values():
+                    converter.follow()
+                    stack.callback(converter.close)
             convert = no_job if is_small else partial(self._convert_ahead, migration)
             yield from convert()
             yield from self._rendezvous.reach(Phase.CONVERTED, convert)

@@ -238,8 +238,9 @@ class MigrationSteps:
             swap(self._databases, store_name, store_name + SPARE)
 
         self._has_switched = True
-        for table in entry.converting if is_small else ():
-            self._entry = self.move(table, sys.maxsize)
+        if is_small:
+            for table in entry.converting:
+                self._entry = self.move(table, sys.maxsize)
         return self._entry
 
     def move(self, table: str, count: int) -> CatalogEntry:
