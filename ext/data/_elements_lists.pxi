@@ -3,7 +3,9 @@
 # Lists are deques or built-in lists. We use borrowed references, because updating the reference
 # counts of a million objects takes several times as long as reading them.
 
-from pyraft_fast._native._entry_level cimport TAGGED_SCALARS, entry_allows
+from pyraft_fast._native._resp import float_digits
+
+from pyraft_fast._native._entry_level cimport MATCHED_TEXTS, entry_allows
 from pyraft_fast._native._scalars cimport is_tagged_scalar, scalar_text
 cdef extern from "Python.h":
     ctypedef Py_ssize_t (*lenfunc)(object items) noexcept
@@ -37,14 +39,26 @@ cdef inline bint is_text(PyObject* one, PyObject* text) noexcept:
     )
 
 
+cdef str shown_text(object value):
+    """The text that a client sees for a number, a bool or a tagged scalar, and otherwise None."""
+    if value is True:
+        return "OK"
+    if isinstance(value, int) and value.bit_length() <= 64:  # a longer one is a tagged scalar
+        return int.__repr__(value)
+    if isinstance(value, float):
+        return float_digits(value)
+    return scalar_text(value) if is_tagged_scalar(value) else None
+
+
 cdef bint is_equal(object one, object wanted, bytes as_bytes, object items) except -1:
     """Compare arbitrary objects, whose code may run and change the list."""
     cdef bint is_list = isinstance(items, list)
     cdef Py_ssize_t size = len(items)
     cdef size_t state = 0 if is_list else (<deque_object*> <PyObject*> items).state
     found = one == wanted
-    if not found and as_bytes is not None and is_tagged_scalar(one):
-        found = entry_allows(TAGGED_SCALARS) and scalar_text(one).encode() == as_bytes
+    if not found and as_bytes is not None and entry_allows(MATCHED_TEXTS):
+        text = shown_text(one)
+        found = text is not None and text.encode() == as_bytes
     if size != len(items) or (not is_list and state != (<deque_object*> <PyObject*> items).state):
         raise RuntimeError("a list changed while it was looked through")
     return found
@@ -56,7 +70,7 @@ def places_of(
     """The indexes of the first `most` elements equal to `wanted`, among `scan_max` elements.
 
     With `backwards` the search starts at the end, but indexes still count from the front.
-    If `as_bytes` is given, bytes are compared with it, and so is the text of a UUID or the like.
+    If `as_bytes` is given, bytes are compared with it, and so is any element's `shown_text`.
     """
     cdef PyObject* some[AT_ONCE]
     cdef deque_spot spots[AT_ONCE + 1]

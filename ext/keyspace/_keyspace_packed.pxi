@@ -62,7 +62,21 @@ def packed_list(list items not None, /):
     """
     cdef Py_ssize_t cost = sizes.packed_cost_max
     # Starting at the greatest depth refuses any nested container.
-    return _pack(0, items) if can_pack_all(<PyObject*> items, NESTED_PACKED_MAX, &cost) else items
+    if not can_pack_all(<PyObject*> items, NESTED_PACKED_MAX, &cost):
+        return items
+
+    # A block needs no type code, so that byte holds the answer of `block_has_numbers`.
+    for item in items:
+        if type(item) is not str and isinstance(item, (int, float)):
+            return _pack(1, items)
+    return _pack(0, items)
+
+
+def block_has_numbers(block, /):
+    """Whether a block that `packed_list` has packed holds an int, a float or a bool."""
+    if not is_packed(<PyObject*> block):
+        raise TypeError("the block is not packed")
+    return (<packed_value*> block).code != 0
 
 
 cdef inline bint is_packed(PyObject* value) noexcept:

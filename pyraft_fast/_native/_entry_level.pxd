@@ -2,6 +2,7 @@
 
 cdef enum:  # as in _commands/state/rules.py
     TAGGED_SCALARS = 10
+    MATCHED_TEXTS = 10
     LIVE_ITERATORS = 10
 
 cpdef begin_entry(int level)

@@ -329,7 +329,7 @@ def do_lset(context: Context, words: Words) -> bool:
 def _places(
     store: Store, value: Any, wanted: Any, most: int, scan_max: int, backwards: bool
 ) -> list[int]:
-    """Find an element. A client cannot tell a str from its bytes, so either matches."""
+    """Find an element by the text that a client sees, be it stored as a str, bytes or a number."""
     as_bytes = _bytes_of(wanted) if store.level >= rules.MATCHED_BYTES else None
     if as_bytes is not None and type(wanted) is bytes:
         wanted = text(as_bytes)

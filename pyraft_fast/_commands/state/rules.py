@@ -166,6 +166,7 @@ SAVED_ALIASES: Final = 10  # a part that awaits its full check stays shared in a
 LIVE_ITERATORS: Final = 10  # a loop over a deque or a set follows the changes to it
 LAZY_EXTENDS: Final = 10  # `extend` and `+=` add each element to a list before they take the next
 TYPED_NUMBERS: Final = 10  # INCR, HINCRBY and the like keep the type of a handler's number
+MATCHED_TEXTS: Final = 10  # LREM, LINSERT and LPOS find a handler's number or bool by its text
 RECORD_ARGUMENTS: Final = 10  # `node.call` takes a record as an element or as a field's value
 DISTINCT_STREAMS: Final = 10  # no two commands get the same random numbers
 # As in pyraft, `node.set_ttl` returns whether the key exists, and a key is gone once

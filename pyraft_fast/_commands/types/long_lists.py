@@ -30,7 +30,7 @@ from pyraft_fast._native._elements import (
     places_of,
 )
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked
-from pyraft_fast._native._keyspace import packed_list
+from pyraft_fast._native._keyspace import block_has_numbers, packed_list
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError
 
@@ -252,7 +252,12 @@ class LongList(RedisList):
         for size, part in self._parts(backwards):
             if scan_max <= 0 or len(found) >= most:
                 break
-            if type(part) is not Packed or not sought or packed_has(part, *sought):
+            if (
+                type(part) is not Packed
+                or not sought
+                or packed_has(part, *sought)
+                or (as_bytes is not None and block_has_numbers(part))  # they are not packed as text
+            ):
                 items = list(_iter(self)) if part is None else opened(part)
                 places = places_of(items, wanted, most - len(found), scan_max, backwards, as_bytes)
                 start = len(self) - passed - size if backwards else passed

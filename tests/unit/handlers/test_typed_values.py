@@ -1,12 +1,17 @@
 """Decimals, dates, UUIDs and long integers are stored exactly, and commands respect records."""
 
+from http import HTTPStatus
+
 import pytest
 
 from pyraft_fast._commands.data.dump import rdb_entries
+from pyraft_fast._commands.data.lists import do_lrem
 from pyraft_fast._commands.state.codes import TAGGED, freeze, thaw
+from pyraft_fast._commands.types import LongList
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, StorageError
+from tests.unit.commands.fake_node import at_level, in_entry
 from tests.unit.handlers.running import NOT_COMPARED
 
 pytestmark = NOT_COMPARED
@@ -142,3 +147,28 @@ def test_a_script_gets_every_digit_of_a_stored_number(cluster):
     cluster.write("data['post'] = {'id': 2**53 + 1}")
     for call in ("redis.call('hget', 'post', 'id')", "redis.call('hgetall', 'post')[2]"):
         assert int(cluster.send("eval", f"return {call}", 0)) == 2**53 + 1
+
+
+@pytest.mark.parametrize("padding", [1, 6000])
+@pytest.mark.parametrize("element", [7, -300, 2**63, 2.5, 3.0, 1e-7, True, False])
+def test_a_number_in_a_list_is_found_by_the_text_that_clients_see(cluster, element, padding):
+    shown = encode(element).split()[-1].lstrip(b":+").decode()
+    cluster.write(f"pad = ['x'] * {padding}; data['l'] = [*pad, {element}, 1, None, *pad]")
+    cluster.send("rpush", "l", shown)  # this packs a long list
+    assert cluster.send("lpos", "l", shown, "count", 0) == [padding, 2 * padding + 3]
+    assert cluster.send("lpos", "l", "0" + shown) is None
+    assert cluster.write(f"answer = data['l'].count({shown!r})") == 1
+
+    cluster.send("linsert", "l", "before", shown, "new")
+    assert cluster.send("lpos", "l", "new") == padding
+    assert cluster.send("lrem", "l", 0, shown) == 2
+
+
+@pytest.mark.parametrize("kind", [list, LongList])
+@pytest.mark.parametrize(("level", "count"), [(9, 0), (10, 2)])
+def test_old_levels_do_not_find_a_number_by_its_text(kind, level, count):
+    node = at_level(level)
+    # A member of an enum counts, since a node that has loaded a snapshot has its value instead.
+    node.store.put("l", kind([*range(6000), HTTPStatus.NOT_FOUND]))
+    with in_entry(node.store):
+        assert do_lrem(node, ["lrem", "l", "0", "404"]) == count
