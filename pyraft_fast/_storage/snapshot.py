@@ -86,7 +86,7 @@ class Meta(NamedTuple):
     keys        the number of items that the writer announced
     digests     the divergence guard's running sums; empty in older files or without the guard
     agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
-    level       chooses the file's version; older files give a lower bound, so ask `agreement`
+    level       chooses the file's version; the cluster's level may differ, so ask `agreement`
     seed        of the commands' random numbers; b"" if the cluster has none yet
     """
 

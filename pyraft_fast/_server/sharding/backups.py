@@ -103,7 +103,9 @@ class BackupParts:
                 yield Item(0, DATABASE, None, None)
                 yield from _kept(part, share, ahead_ms, is_first=part == first)
 
-        write_snapshot(path, meta._replace(keys=count), items())
+        # The file's version must cover the values of every group.
+        level = max(read_meta(part).level for part, _, _ in self._parts)
+        write_snapshot(path, meta._replace(keys=count, level=level), items())
 
 
 def _shift_ms(meta: Meta) -> int:

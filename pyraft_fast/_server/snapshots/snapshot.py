@@ -28,7 +28,9 @@ from functools import partial
 from typing import Any, BinaryIO, Final
 
 from pyraft_fast._base.limits import MIB
+from pyraft_fast._commands.state.rules import TAGGED_SCALARS
 from pyraft_fast._ipc.os_threads import start_job
+from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.fork import detach
 from pyraft_fast._runtime.forked_child import ForkedChild, open_pipe
@@ -36,8 +38,14 @@ from pyraft_fast._server.snapshots.stall_watch import StallWatch
 from pyraft_fast._server.snapshots.verification import Verification
 from pyraft_fast._storage.disk import FULL, Disk, opened, read_exactly, replacing_file
 from pyraft_fast._storage.names import TEMPORARY
-from pyraft_fast._storage.snapshot import Meta, snapshot_path, verify_snapshot, write_temporary
-from pyraft_fast.errors import RaftException, StorageError
+from pyraft_fast._storage.snapshot import (
+    Meta,
+    StoredItems,
+    snapshot_path,
+    verify_snapshot,
+    write_temporary,
+)
+from pyraft_fast.errors import CommandError, RaftException, SnapshotError, StorageError
 from pyraft_fast.future import Future
 
 logger = get_logger(__name__)
@@ -294,7 +302,7 @@ def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: Bina
 
     status = 1
     try:
-        write_temporary(path, meta, items(), check_abort=parent_watch())
+        write_in_oldest_format(path, meta, items())
     except RaftException as error:
         report = str(error).encode("utf-8", "replace")
         if isinstance(error, StorageError) and error.errno in FULL:
@@ -308,6 +316,26 @@ def _write(path: str, meta: Meta, items: Callable[[], Iterable[Any]], pipe: Bina
     pipe.write(report[:RESULT_BYTES_MAX])
     pipe.flush()
     return status
+
+
+def write_in_oldest_format(path: str, meta: Meta, items: Iterable[Any]) -> None:
+    """Write the temporary file in the format of its level, unless a value needs a later one.
+
+    The checks of level 9 can let a Decimal into the data. We save it, since its write was
+    acknowledged. The file then gets the version of level 10, so that release 0.9 refuses it as too
+    new instead of taking it for damaged. The cluster's own level is in `meta.agreement`, and stays.
+    """
+    check_abort = parent_watch()
+    if meta.level < TAGGED_SCALARS and isinstance(items, StoredItems):
+        begin_entry(meta.level)  # the encoder now refuses the types that this level lacks
+        try:
+            write_temporary(path, meta, items, check_abort=check_abort)
+            return
+        except (CommandError, SnapshotError):
+            meta = meta._replace(level=TAGGED_SCALARS)
+        finally:
+            end_entry()
+    write_temporary(path, meta, items, check_abort=check_abort)
 
 
 def parent_watch() -> Callable[[], None]:
