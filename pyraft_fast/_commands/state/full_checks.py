@@ -23,8 +23,14 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copy_other
-from pyraft_fast._commands.state.handler_warnings import LATE_ENUM, SHARED_PART, HandlerWarnings
+from pyraft_fast._commands.state.handler_warnings import (
+    LATE_ENUM,
+    SHARED_PART,
+    UPGRADE_ADVICE,
+    HandlerWarnings,
+)
 from pyraft_fast._commands.state.interfaces import Database, Key
 from pyraft_fast._commands.state.pruning import prune_value, with_texts
 from pyraft_fast._commands.state.unstorable import SHOWN_MAX, snapshot_fault
@@ -48,6 +54,17 @@ FAULT_COST: Final = 10  # describing a fault takes this many times as long as a 
 FAULTS_MAX: Final = 10  # faults that a node remembers for its status
 OVERSIZED_MAX: Final = 10  # warnings about keys that are too large to check
 WAY_OUT: Final = "overwrite them or remove them with RAFT.REPAIR PRUNE, and then fix the handler"
+
+
+def advice_on_faults(level: int) -> str:
+    """Say what unstorable values cause at this level, and the remedy. It follows "such values"."""
+    if level >= rules.TAGGED_SCALARS:
+        return f"make snapshots and backups fail; {WAY_OUT}"
+    # Pruning at this level would also delete every value that only needs the upgrade.
+    return (
+        f"may be deleted or make snapshots fail at cluster level {level}; {UPGRADE_ADVICE}, and "
+        "overwrite those of other types"
+    )
 
 
 def name_of(store: Database, key: Key) -> str:
@@ -129,7 +146,7 @@ class FullChecks:
         if fault and len(self.faults) < FAULTS_MAX:
             self.faults[place] = fault
             if fault != known:
-                logger.error("%s. Such values make snapshots and backups fail; %s", fault, WAY_OUT)
+                logger.error("%s. Such values %s", fault, advice_on_faults(store.level))
 
     def _warn_of_size(self, name: str) -> None:
         if name not in self._oversized and len(self._oversized) < OVERSIZED_MAX:

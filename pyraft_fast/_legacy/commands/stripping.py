@@ -12,8 +12,9 @@ from pyraft_fast._commands.state.unstorable import StorableTest, fault_of, snaps
 from pyraft_fast._commands.types import RedisList
 
 STRIPPED_VALUE: Final = (
-    "put a value that cannot be stored deep into a list or dict. Only that value was removed, so "
-    "check what is left around it: {0}"
+    "put a value that cannot be stored deep into a list or dict. All such values in it were "
+    "deleted. If they replaced data that you need, copy this node's data directory now, before a "
+    "snapshot, and use `pyraft-fast log` and `restore --before-index` on the copy: {0}"
 )
 
 

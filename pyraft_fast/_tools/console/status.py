@@ -11,7 +11,8 @@ from ssl import SSLError
 from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.admin.info import DOWN_MS
-from pyraft_fast._commands.state.full_checks import WAY_OUT
+from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._commands.state.full_checks import advice_on_faults
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
@@ -33,7 +34,6 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
         "these scripts were stopped after they had written; check their keys, and send "
         "RAFT.REPAIR CLEAR"
     ),
-    "raft_values_unstorable": f"these values make snapshots and backups fail; {WAY_OUT}",
     "raft_commands_isolated": "these commands have crashed or hung, and are tested before they run",
     "raft_migrations_failed": "the new release cannot take over",
     "raft_machines_waiting": "a node's own calls are refused until the cluster runs its release",
@@ -216,6 +216,9 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
         if member.get("raft_last_snapshot_failed") == "1":
             problems.append(f"{address} {UNSAVED}")
         problems += [f"{text}: {member[key]}" for key, text in PROBLEMS.items() if member.get(key)]
+        if faults := member.get("raft_values_unstorable"):
+            advice = advice_on_faults(int(member.get("raft_level") or LEVEL))
+            problems.append(f"these values {advice}: {faults}")
         if int(member.get("raft_repairs_uncleared") or 0):
             repair = member.get("raft_last_repair", "")
             problems.append(f"data were repaired: {repair}; check them, and send RAFT.REPAIR CLEAR")

@@ -11,7 +11,6 @@ from pyraft_fast import raft
 from pyraft_fast._commands.state import full_checks
 from pyraft_fast._server.digests import check_scheduler
 from pyraft_fast._server.snapshots.replay_cost import ReplayCost
-from pyraft_fast._tools.console.status import PROBLEMS
 from tests.sim.cluster import Cluster
 
 
@@ -155,7 +154,7 @@ def test_the_advice_about_an_unstorable_value_works(cluster, value, monkeypatch)
     shown = r"raft_values_unstorable:key 'orders': .* at \['order:100'\]\['state'\]"
     assert re.search(shown, client.call("info", "raft"))
     client.call("put", 250, "enum")
-    client.call(*re.search(r"RAFT\.\w+ \w+", PROBLEMS["raft_values_unstorable"])[0].split())
+    client.call(*re.search(r"RAFT\.\w+ \w+", full_checks.WAY_OUT)[0].split())
     for node in cluster.nodes:
         cluster.run_until(lambda node=node: not node.info["values_unstorable"])
         restart_from_snapshot(cluster, node)
