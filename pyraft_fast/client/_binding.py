@@ -227,7 +227,10 @@ def _is_successor(
 
     # With `recover`, an operator has declared that the silent nodes are lost. Otherwise they may
     # only be restarting, and count against a change.
-    if own.groups.intersection(node.replaced):
+    #
+    # If our cluster still works, its nodes are not lost. Somebody may have recovered a former
+    # member's folder beside it. Lost hosts that have come back look the same, so we stay put.
+    if own.groups.intersection(node.replaced) and not _is_working(own, census):
         return True
     if majority(census, given) != node.cluster:
         return False
@@ -243,6 +246,15 @@ def _is_successor(
     is_sibling = bool(ancestors & own.ancestors)
     is_related = is_descendant or ((is_ancestor or is_sibling) and node.is_serving)
     return is_related and any(_was_repointed(own, address, census) for address in given)
+
+
+def _is_working(own: KnownCluster, census: Census) -> bool:
+    """Whether `own` serves, with several members.
+
+    A stray node that has founded its own cluster always serves, since it needs nobody else.
+    """
+    own_nodes = filter(own.recognizes, census.values())
+    return any(one.is_serving and one.member_count > 1 for one in own_nodes)
 
 
 def _was_repointed(own: KnownCluster, address: Address, census: Census) -> bool:
@@ -274,10 +286,7 @@ def _wins_vote(
     A silent address is no vote for a change, since it may only be cut off.
     """
     own_nodes = {address: one for address, one in census.items() if own.recognizes(one)}
-
-    # Stay with a cluster that works. One with a single member does not count: a stray node that has
-    # founded its own cluster always serves, since it needs nobody else.
-    if any(one.is_serving and one.member_count > 1 for one in own_nodes.values()):
+    if _is_working(own, census):
         return False
 
     # While a given address still leads to our cluster, only a majority of the given ones can

@@ -237,6 +237,14 @@ def test_a_client_skips_a_node_that_has_loaded_the_old_backup_again() -> None:
     assert binding.cluster.ids == {"o"}
 
 
+@pytest.mark.parametrize(("learned", "cluster"), [("O", "o"), ("o", "r")])
+def test_a_recovered_node_takes_no_client_from_a_cluster_that_works(learned, cluster) -> None:
+    nodes = relative("R", "1", member_count=1), relative(learned, "2"), relative(learned, "3")
+    binding = ClusterBinding("o")
+    binding.reconsider(nodes[0], dict(zip(ADDRESSES, nodes, strict=True)), ADDRESSES[:1], ADDRESSES)
+    assert binding.cluster.ids == {cluster}
+
+
 def test_a_descendant_names_a_cluster_with_groups_by_its_first_group() -> None:
     binding, node = ClusterBinding("all"), relative("R", "1")
     assert binding.cluster.recognizes(NodeIdentity("all", "o", "1", 3))
