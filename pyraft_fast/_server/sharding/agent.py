@@ -155,6 +155,12 @@ class Agent:
             if not layout_of(spec):
                 raise ConfigError(str(no_keys(spec.name)))
 
+    async def _update_listing(self, number: int, update: ListingUpdate) -> None:
+        try:
+            await self.links.call(FIRST, "update", number, update)
+        except CommandError as error:
+            self._warn_rarely(f"group 0 does not list this group's members: {error}")
+
     def _keep_directory(self, state: State) -> None:
         async def pull(group: int) -> None:
             await self.replica.log("adopt", await self.links.call(group, "shared"))
@@ -164,7 +170,7 @@ class Agent:
         if listed is not None and listed.members != listing.members:
             raft_cluster = self.replica.host.engine.members.cluster
             update = ListingUpdate(listing.token, listing.members, raft_cluster=raft_cluster)
-            self._start("update", partial(self.links.call, FIRST, "update", state.number, update))
+            self._start("update", partial(self._update_listing, state.number, update))
         for group, report in self._router.topology.reports.items():
             if report.is_serving and report.version > state.directory.version:
                 self._start("pull", partial(pull, group))

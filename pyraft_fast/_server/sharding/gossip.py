@@ -14,7 +14,7 @@ from pyraft_fast._commands.state.script_limits import base_steps
 from pyraft_fast._server.sharding.links import Links, Unlisted
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, GroupMember, Listing
-from pyraft_fast._server.sharding.topology import Report
+from pyraft_fast._server.sharding.topology import REPLACED_ADVICE, Report
 from pyraft_fast.errors import ClusterDown, RaftException
 
 STOPPING_ADVICE: Final = (
@@ -81,7 +81,9 @@ class Gossip:
         """Ask a group for a report, and update the map with it. Raises RaftException."""
         report = await self._links.call(group, "report", kind=Report, seconds=ANSWER_SECONDS)
         if self._topology.is_replaced(group, report.raft_cluster):
-            raise ClusterDown(f"group {group}: a node that `recover` has replaced is running again")
+            raise ClusterDown(
+                f"group {group}: nodes that `recover` has replaced run again; {REPLACED_ADVICE}"
+            )
         self._receive(group, report)
 
     async def follow(self, group: int) -> None:

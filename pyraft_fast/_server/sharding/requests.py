@@ -22,7 +22,7 @@ from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.shared import SharedState
 from pyraft_fast._server.sharding.slots import ALL, Slots
 from pyraft_fast._server.sharding.state import FIRST, Attempt, Claim, Listing, Number
-from pyraft_fast._server.sharding.topology import ListingUpdate, Report
+from pyraft_fast._server.sharding.topology import REPLACED_ADVICE, ListingUpdate, Report
 from pyraft_fast.errors import CommandError, OutOfMemory, RaftException, TryAgain, Uncertain
 
 MEMORY_SHARE_MAX: Final = 0.9  # arriving keys cannot be evicted, and would push out all others
@@ -138,15 +138,16 @@ class GroupRequest:
         return await self.do_shared()
 
     async def do_update(self, number: Number, update: ListingUpdate) -> None:
-        """List a group's new members, unless the sender was replaced by a group that answers."""
+        """List a group's new members, unless the sender was replaced by `recover`."""
         topology = self._router.topology
         if number in topology.awaited:  # we have no report yet, as after a start
             with contextlib.suppress(RaftException):
                 await self._gossip.poll(number)
 
-        # If the recovered group has fallen silent, the operator may have gone back to the old one.
-        if topology.is_replaced(number, update.raft_cluster) and number not in topology.lost:
-            raise CommandError(f"`recover` has replaced these nodes of group {number}; stop them")
+        if topology.is_replaced(number, update.raft_cluster):
+            raise CommandError(
+                f"`recover` has replaced these nodes of group {number}; {REPLACED_ADVICE}"
+            )
         await self._replica.log("register", number, Listing(update.token, update.members), False)
 
     async def do_close(self) -> None:

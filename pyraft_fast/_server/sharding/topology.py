@@ -5,12 +5,15 @@ whether a command runs.
 
 `recover` gives a group a new Raft cluster, but the group keeps its token. So its lost hosts still
 pass for it if they come back. A report names the Raft clusters that its sender has replaced, and
-we take no addresses from those.
+we take no addresses from those. That holds even while the recovered group is silent, since it may
+only be restarting. An operator who goes back to the old hosts restarts the other groups, which then
+forget that report.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from msgspec import Struct, field
 
@@ -19,6 +22,10 @@ from pyraft_fast._commands.admin.info import split_addr
 from pyraft_fast._server.sharding.slots import NONE, Slots
 from pyraft_fast._server.sharding.state import FIRST, Claim, GroupMember, Listing, State, merged
 from pyraft_fast.errors import Ask, ClusterDown, Moved, RaftException
+
+REPLACED_ADVICE: Final = (
+    "stop them. If you have gone back to them on purpose, restart the nodes of the other groups"
+)
 
 
 class Report(Struct):

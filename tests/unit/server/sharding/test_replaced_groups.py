@@ -17,7 +17,7 @@ OLD, RECOVERED = Report(LOST, raft_cluster=7), Report(SURVIVOR, raft_cluster=8, 
 UPDATE = ListingUpdate("token", LOST, raft_cluster=7)
 
 
-def started(*reports: Report) -> tuple[MagicMock, Gossip]:
+def started(*reports: Report | Exception) -> tuple[MagicMock, Gossip]:
     """A node of group 0 whose polls of group 1 will get these reports."""
     replica = MagicMock(log=AsyncMock())
     replica.router.topology = Topology()
@@ -25,14 +25,18 @@ def started(*reports: Report) -> tuple[MagicMock, Gossip]:
     return replica, Gossip(replica, Mock(call=AsyncMock(side_effect=reports)))
 
 
-def test_the_old_members_are_not_listed_while_the_recovered_group_answers() -> None:
+def test_the_old_members_are_listed_only_after_a_restart() -> None:
     replica, gossip = started(RECOVERED)
     request = GroupRequest(replica, Mock(), gossip, "token")
     with pytest.raises(CommandError, match="has replaced"):
         asyncio.run(request.do_update(1, UPDATE))
 
     replica.router.topology.lost.add(1)
-    asyncio.run(request.do_update(1, UPDATE))
+    with pytest.raises(CommandError, match="restart the nodes of the other groups"):
+        asyncio.run(request.do_update(1, UPDATE))
+
+    replica, gossip = started(ClusterDown("the survivor has stopped"))
+    asyncio.run(GroupRequest(replica, Mock(), gossip, "token").do_update(1, UPDATE))
     replica.log.assert_awaited_once_with("register", 1, Listing("token", LOST), False)
 
 
