@@ -83,6 +83,7 @@ def describe_command(
         answer=answer,
         signature=reader.caller_signature(),
         since=since,
+        has_own_since=command.since is not None,
         keywords=reader.keyword_only_names(),
         is_internal=command.is_internal,
         skipped=skipped_by_inheritance(machine_class, attribute, methods_of),

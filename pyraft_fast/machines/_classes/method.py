@@ -48,6 +48,7 @@ class Method(NamedTuple):
     answer: ValueType
     signature: inspect.Signature
     since: int  # the first version of the machine in which it has this meaning
+    has_own_since: bool  # its decorator states that version, which is thus no default
     keywords: tuple[str, ...]  # its last parameters, which Python callers must name
     is_internal: bool  # only the node's own program may call it
     skipped: tuple[range, ...]  # versions that it does not serve, in spite of `since`

@@ -169,7 +169,7 @@ def checked_converter(release: Release, field: str, entry: CatalogEntry) -> Fiel
     decimals = release.machine._work.decimals
     # A timer's arguments have the types of the write that it calls, so it gets its own checks.
     if isinstance(table, TimerTable):
-        function = _checking_timers(converter, table, partial(timer_losses, release, entry=entry))
+        function = _checking_timers(converter, table, partial(_reasons_to_convert, release, entry))
     else:
         function = _checking_enums(converter, release.view_of(field).form_of(field))
         # If the return annotation is a record, None can only be a mistake.
@@ -178,6 +178,24 @@ def checked_converter(release: Release, field: str, entry: CatalogEntry) -> Fiel
 
     path = field if table is None else f"{field}[]"
     return converter._replace(function=like_a_command(decimals, function), checked_path=path)
+
+
+def _reasons_to_convert(release: Release, entry: CatalogEntry, command: str) -> list[str]:
+    """Why a write would misread an old timer: its types have changed, or its meaning has.
+
+    A write without any `since` does not serve the old version either. But that is only the default,
+    so there we trust a converter that passes the timer on.
+    """
+    reasons = timer_losses(release, command, entry)
+    method = release.shape.methods.get(command)
+    if method is None or not method.forms:  # it takes no arguments that it could misread
+        return reasons
+    if method.has_own_since and method.since > entry.version:
+        reasons.append(
+            f"a timer waits for {command!r} of version {entry.version}, but that write is marked "
+            f"since={method.since}"
+        )
+    return reasons
 
 
 def _checking_timers(

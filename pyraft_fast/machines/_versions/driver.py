@@ -20,6 +20,7 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._output.development import is_program_outdated
 from pyraft_fast._output.unclaimed import cause_text
 from pyraft_fast.errors import CommandError, StorageError, TryAgain
+from pyraft_fast.machines._versions.carry_over import has_recorded_calls
 from pyraft_fast.machines._versions.completion_jobs import CompletionJobs
 from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.lineage import Job
@@ -79,7 +80,8 @@ class MigrationDriver:
         release = lineage.releases.get(entry.version)
         if release is None or lineage.conflict or not release.rules.reserves_enum_numbers:
             return
-        if release.labels == entry.labels or not self.context.has_mixed_classes():
+        has_known_enums = release.labels == entry.labels and has_recorded_calls(release, entry)
+        if has_known_enums or not self.context.has_mixed_classes():
             return
         members = with_new_members(release, entry)
         if members != entry.withdrawn:

@@ -10,6 +10,7 @@ comes after that run.
 
 from __future__ import annotations
 
+from pyraft_fast._commands.state.timer_holds import hold_name, holds_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.converts import unclaimed_fields
 from pyraft_fast.machines._classes.state_fields import VERSION
@@ -93,6 +94,7 @@ class Plan:
                 self._check_converter(name)
         self._check_drops()
         self._check_targets()
+        self._check_holds()
 
     def _check_source(self) -> None:
         """Refuse a stored version that is neither the previous one nor listed in `earlier`."""
@@ -182,6 +184,11 @@ class Plan:
         """Refuse a converter that would misread its field's stored values or keys."""
         converter = self.converters[name]
         if converter.source not in self.old_entry.schema:
+            # A release on only some nodes may have filled this field. The catalog has no type to
+            # compare with, so only the checks of each converted value apply.
+            is_unrecorded = converter.source == name and name not in self.old_entry.removed
+            if is_unrecorded and self._has_data(name):
+                return
             raise CommandError(
                 f"version {self.old_version} has no field {converter.source!r} to convert"
             )
@@ -263,6 +270,19 @@ class Plan:
                     f"converting {converter.source} would overwrite the data in {name}; "
                     "empty that field first, or give the new one another name"
                 )
+
+    def _check_holds(self) -> None:
+        """Refuse to move a held timer. Its hold names the old field, so the timer would run."""
+        databases = self.lineage.transaction.databases
+        for target, source in self.swaps:
+            for hold in holds_of(databases):
+                key = hold.removeprefix(hold_name(source, ""))
+                if key != hold and key in databases.enter(source).data:
+                    raise CommandError(
+                        f"the timer {key!r} is held in {source}, but would run in {target}. Hold "
+                        "all timers with RAFT.TIMER HOLD, release this one, and hold it again "
+                        "after the migration"
+                    )
 
 
 def _fields_changed_by_both(base: Release, later: Release) -> set[str] | None:

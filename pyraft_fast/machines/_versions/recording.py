@@ -229,9 +229,14 @@ def with_new_members(release: Release, entry: CatalogEntry) -> dict[str, Labels]
     A class may store REFUNDED = 4 and be rolled back before it is ever recorded. So its members
     count as withdrawn from the start, and `record` takes them out when all nodes have them.
     """
+    old, new = entry.labels, release.labels
+    if release.shape.timers:  # they store the arguments of writes, as in `_withdrawn`
+        old = old | {f"{name}()": labels for name, labels in entry.calls.items()}
+        new = new | {f"{name}()": labels for name, labels in release.description.calls.items()}
+
     members = deepcopy(entry.withdrawn)
-    for field, recorded in entry.labels.items():
-        added = withdrawn([release.labels.get(field, {})], recorded)
+    for field, recorded in old.items():
+        added = withdrawn([new.get(field, {})], recorded)
         # A number keeps its first name. With two, no class would fit the data.
         unclaimed = withdrawn([added], entry.withdrawn.get(field, {}))
         for path in unclaimed.keys() & recorded.keys():

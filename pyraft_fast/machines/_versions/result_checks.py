@@ -68,12 +68,15 @@ def check_timers(plan: Plan) -> None:
         for command in sorted(waiting):
             for loss in timer_losses(plan.release, command, plan.old_entry):
                 raise CommandError(f"{loss}; {converting}")
-        for command in sorted(waiting.keys() - kept):
+        if unserved := sorted(waiting.keys() - kept):
+            # We name all of them, since a converter ends this check for its whole field.
+            command, *others = unserved
+            likewise = f". The same goes for {', '.join(map(repr, others))}" if others else ""
             advice = f"mark it since={plan.old_version} if its arguments mean the same"
             raise CommandError(
                 f"{waiting[command]:,} of the timers in {table.store_name} wait for {command!r} of "
                 f"version {plan.old_version}; {advice if command in shape.methods else 'keep it'}, "
-                f"or {converting}"
+                f"or {converting}{likewise}"
             )
 
 

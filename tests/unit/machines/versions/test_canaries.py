@@ -1,6 +1,7 @@
 """A canary is a release on only some nodes. It is never recorded, but its data stay."""
 
 from dataclasses import make_dataclass
+from enum import Enum
 from typing import NamedTuple, TypedDict
 
 import pytest
@@ -9,6 +10,8 @@ from pyraft_fast import Timers, converts, write
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import EPOCH
 from pyraft_fast.machines._classes.timers import Timer
+from pyraft_fast.machines._versions.compatibility import timer_losses
+from pyraft_fast.machines._versions.recording import with_new_members
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release
 
@@ -53,6 +56,33 @@ def test_a_converter_does_not_overwrite_a_field_that_a_canary_has_filled(kind, v
     with pytest.raises(CommandError, match="would overwrite the data in u"):
         migrated(filled="u")
     assert migrated(filled="t")(lambda m: m.u == value)
+
+
+@pytest.mark.parametrize("count", [1, 2500])
+def test_a_converter_takes_a_dict_that_only_a_canary_has_had(count):
+    def to_cents(old: int) -> int:
+        return old * 100
+
+    fields = {"t": dict[str, int], "u": dict[int, int]}
+    old = after_canary(
+        holding(int, 1), fields, lambda m: m.u.update(dict.fromkeys(range(count), 2))
+    )
+    new = release(old, fields, {"step": converts("u")(to_cents)}).migrate()
+    assert new(lambda m: list(m.u.values())) == [200] * count
+
+
+def test_a_canary_reserves_the_enum_numbers_of_its_timers():
+    def mailer(members):
+        return machine({"t": Timers}, reminding(Enum("Channel", members)))
+
+    def losses(members):
+        return timer_losses(Bench(mailer(members), before=old).lineage.newest, "remind", entry)
+
+    old = Bench(mailer("MAIL")).migrate()
+    canary = Bench(mailer("MAIL PUSH"), before=old).lineage.newest
+    entry = old.lineage.entry.but(withdrawn=with_new_members(canary, old.lineage.entry))
+    assert "may hold PUSH as 2" in losses("MAIL LETTER")[0]
+    assert not losses("MAIL PUSH LETTER")
 
 
 def reminding(kind):

@@ -596,6 +596,69 @@ def test_a_converter_cannot_overlook_a_timer_that_would_be_misread() -> None:
         assert cluster[second].get() == [repr(NEW.BOOKED)]
 
 
+@pytest.mark.parametrize("is_marked", [False, True])
+def test_a_converter_cannot_overlook_a_timer_whose_write_has_a_new_since(is_marked) -> None:
+    def converted(step):
+        step = converts("timers")(typed(step, old=Timer))
+        return timed(int, {"step": step}, 2 if is_marked else 0, version=2, earlier=[first])
+
+    with Cluster(first := timed(int), nodes=1) as cluster:
+        cluster[first].plan(25)
+        second = converted(lambda old: old)
+        if is_marked:
+            with pytest.raises(CommandError, match=r"marked since=2.*return a copy"):
+                cluster.upgrade(second)
+            second = converted(lambda old: replace(old))
+        cluster.upgrade(second)
+        cluster.pass_time(101)
+        assert cluster[second].get() == ["25"]
+
+
+def test_a_refusal_names_every_write_that_old_timers_wait_for() -> None:
+    def pay(self, amount: int) -> None: ...
+
+    body = {"charge": write(pay), "refund": write(pay)}
+    old = Bench(machine({"t": Timers}, body)).migrate()
+    old(lambda m: [m.t.after(5).charge(25), m.t.after(5).refund(25)])
+    with pytest.raises(CommandError, match=r"wait for 'charge'.*same goes for 'refund'"):
+        release(old, {"t": Timers}, body).migrate()
+
+
+def test_a_held_timer_does_not_run_because_its_field_is_moved() -> None:
+    class Base(Machine):
+        count: int = 0
+
+        @write
+        def remind(self) -> int:
+            self.count += 1
+            return self.count
+
+    class First(Base, name="desk"):
+        timers: Timers
+
+        @write
+        def plan(self) -> None:
+            self.timers.after(5, key="a").remind()
+
+    class Second(Base, name="desk", version=2, since=1, earlier=[First]):
+        reminders: Timers
+        move = converts("reminders", source="timers")(typed(lambda old: old, old=Timer))
+
+    with Cluster(First, nodes=1) as cluster:
+        cluster[First].plan()
+        cluster.command("RAFT.TIMER", "HOLD", "desk.timers", "a")
+        with pytest.raises(CommandError, match="Hold all timers"):
+            cluster.upgrade(Second)
+
+        cluster.command("RAFT.TIMER", "HOLD")
+        cluster.command("RAFT.TIMER", "RELEASE", "desk.timers", "a")
+        cluster.upgrade(Second)
+        cluster.command("RAFT.TIMER", "HOLD", "desk.reminders", "a")
+        cluster.command("RAFT.TIMER", "RELEASE")
+        cluster.pass_time(10)
+        assert cluster[Second].remind() == 1
+
+
 def test_a_record_in_a_timer_keeps_the_first_default_of_a_new_field() -> None:
     with Cluster(first := timed(old := account(("note", str))), nodes=1) as cluster:
         cluster[first].plan(old(1, "kept"))
