@@ -334,7 +334,9 @@ class ClusterState:
             raise TryAgain("it is not known to be in the right group")
 
         self.clock.sample(replies[CLOCK_REPLY], sent, received)
-        self._refresh_at = received + REFRESH_SECONDS
+        # A handshake does not put off the refresh, which also checks a given address. A client that
+        # keeps opening connections for waiting calls would otherwise never do that.
+        self._refresh_at = min(self._refresh_at, received + REFRESH_SECONDS)
         return replies[count:] == ["OK"]  # the reply to PACKED, if we have sent that
 
     def claim_refresh(self, member: Address, now: float) -> Sequence[Address]:

@@ -228,6 +228,18 @@ def test_a_client_leaves_a_running_cluster_only_if_its_address_was_repointed(
     assert state.binding.cluster.ids == {cluster}
 
 
+def test_a_client_that_keeps_opening_connections_still_checks_its_given_address() -> None:
+    name, learned, _ = ADDRESSES
+    state = ClusterState(str(name))
+    slots = [[0, 16383, ["127.0.0.1", learned.port]]]
+    hello = {"cluster": "01", "group": "01", "node": "2", "members": 2, "serving": 1}
+    checked = set()
+    for now in range(120):
+        state.finish_handshake(learned, [{}, "OK", 1000, "OK", slots, "OK", "OK", hello], now, now)
+        checked.update(state.claim_refresh(learned, now))
+    assert name in checked
+
+
 def test_a_client_skips_a_node_that_has_loaded_the_old_backup_again() -> None:
     nodes = relative("S", "1", member_count=1), relative("O", "2"), relative("O", "3")
     binding = ClusterBinding("o")
