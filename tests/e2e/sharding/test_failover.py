@@ -46,7 +46,8 @@ def move_and_kill(made, source, step, victim):
     eventually(lambda: not made[1 - source].info("keyspace"))
     group = made.groups[victim]
     order.write_text("" if victim == actor else str(group.leader().pid))
-    made.begin_move(source, 1 - source, 0, 16383)
+    with contextlib.suppress(redis.ConnectionError):  # the node that we ask may be the victim
+        made.begin_move(source, 1 - source, 0, 16383)
     eventually(lambda: len(group.running()) == 2, what=made.tails)
     assert made.outcome(source)["state"] == "success", made.tails()
     next(node for node in group.nodes if node not in group.running()).start()
