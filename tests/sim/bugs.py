@@ -81,6 +81,9 @@ def _seen(seed: int, bug: Bug) -> str:
         with mock.patch.object(rollback_detector, "term_skip", lambda *_: 0):
             simulate(seed, Options(kinds=bug.kinds, features=None if bug.has_features else ()))
     except Violation as violation:
+        # pytest's time limit raises inside a simulated node, and stops it. That shows no bug.
+        if "pytest-timeout" in violation.text:
+            raise TimeoutError(violation.text) from violation
         return " ".join(violation.text.split())
     return ""
 

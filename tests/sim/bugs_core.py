@@ -149,6 +149,7 @@ REPLICATION: Final[list[Bug]] = [
             "if False:",
         ),
         seeds=40,
+        first_seed=20,
     ),
     bug(
         "answer-of-older-term-counted",

@@ -47,6 +47,7 @@ RELEASED: Final[list[Bug]] = [
             "return self._receive_all()",
         ),
         seeds=6,
+        first_seed=8,
     ),
     bug(
         "wait-drops-answer",
@@ -119,6 +120,7 @@ RELEASED: Final[list[Bug]] = [
         "a node stops when a handler has differed on it twice",
         ("_server.repair.repair:Repair._applied", " and not declaration.culprit", ""),
         seeds=13,
+        first_seed=19,
     ),
     bug(
         "crash-travels",
@@ -131,6 +133,7 @@ RELEASED: Final[list[Bug]] = [
         "a timer that has crashed its node runs unguarded on the next",
         (f"{SUPERVISOR}._id_of", "return TIMER_FOR + name, checksum", "return '', 0"),
         seeds=15,
+        first_seed=13,
     ),
     bug(
         "read-crash-travels",
@@ -153,11 +156,13 @@ RELEASED: Final[list[Bug]] = [
             "False and",
         ),
         seeds=8,
+        first_seed=53,
     ),
     bug(
         "staging-copy-joins-production",
         "a node on a copied disk dials the addresses in its files",
         ("_consensus.membership.relocation:Relocation.begin", "other_count > 0", "False"),
         seeds=40,
+        first_seed=36,
     ),
 ]

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.long, pytest.mark.from_source]
 
 @pytest.mark.parametrize("bug", QUICK, ids=lambda bug: bug.name)
 def test_the_bug_is_seen(bug: Bug) -> None:
-    found = hunt(bug.name, bug.seeds)
+    found = hunt(bug.name, bug.seeds, bug.first_seed)
     assert found.seeds, f"{bug.seeds} seeds did not show {bug.name}: {bug.text}"
 
 

@@ -17,7 +17,7 @@ from tests.support.samples import IS_LONG
 
 pytestmark = pytest.mark.from_source
 
-SEEDS = 60 if IS_LONG else 1
+STARTS = range(1, 61, 10) if IS_LONG else range(1, 2)  # of the seeds that one test runs
 
 
 def write(simulation: Simulation, rng: Random) -> None:
@@ -39,7 +39,8 @@ def used_bytes(_: Footprint) -> int:
     return 10**8 if now % 1 > 0.9 and now < simulation.shape.fault_seconds else 980
 
 
-def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("first", STARTS)
+def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch, first: int) -> None:
     """Memory is always short. Only expiring keys are evicted, and no client checks those."""
     chosen = []
     choose = Policy.choose
@@ -52,9 +53,9 @@ def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.Monk
 
     monkeypatch.setattr(Policy, "choose", count)
     monkeypatch.setattr(Footprint, "used_bytes", used_bytes)
-    for seed in range(1, SEEDS + 1):
+    for seed in range(first, first + STARTS.step):
         simulation = Simulation(seed, Options(nodes=3, kinds=()))
         simulation.shape = replace(simulation.shape, memory_bytes=1000, eviction="volatile-random")
         write(simulation, Random(seed))
         simulation.run()
-    assert len(chosen) > 20 * SEEDS
+    assert len(chosen) > 20 * STARTS.step
