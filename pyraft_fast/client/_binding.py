@@ -285,10 +285,10 @@ def _wins_vote(
 
     A silent address is no vote for a change, since it may only be cut off.
     """
-    own_nodes = {address: one for address, one in census.items() if own.recognizes(one)}
     if _is_working(own, census):
         return False
 
+    own_nodes = {address: one for address, one in census.items() if own.recognizes(one)}
     # While a given address still leads to our cluster, only a majority of the given ones can
     # outvote it. Even that is not enough for an ancestor, whose hosts may have been switched on
     # again by accident.

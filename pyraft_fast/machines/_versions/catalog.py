@@ -122,6 +122,11 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
         return msgspec.json.encode(self, order="deterministic")
 
 
+def call_key(command: str) -> str:
+    """The key in `withdrawn` for the arguments of the timers that call `command`."""
+    return f"{command}()"
+
+
 def _common_spelling(path: str) -> str:
     """Return a path without the parts that labels and schemas spell differently.
 

@@ -8,7 +8,7 @@ rollout, old callers still send some. The earlier class may be gone, so we compa
 from __future__ import annotations
 
 from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
-from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
 from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.labels import relabelings, replacements, reuses
 from pyraft_fast.machines._versions.release import Release
@@ -118,8 +118,7 @@ def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[st
     new = release.description.calls.get(command, {})
     where = f"a timer for {command}"
     problems = relabelings(where, old, new)
-    # The catalog files the withdrawn members of a write's arguments under a key like "ship()".
-    problems += reuses(where, entry.withdrawn.get(f"{command}()", {}), new)
+    problems += reuses(where, entry.withdrawn.get(call_key(command), {}), new)
     if release.version != entry.version:
         # A record that has lost one field and gained another may have gone from euros to cents.
         # Within a version, the timers' table checks for such a rename when it reads the

@@ -22,7 +22,7 @@ from pyraft_fast.machines._versions.carry_over import (
     replaced_fields,
     retyped_fields,
 )
-from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
 from pyraft_fast.machines._versions.compatibility import evolution_of
 from pyraft_fast.machines._versions.description import Description
 from pyraft_fast.machines._versions.labels import Labels, withdrawn
@@ -217,9 +217,8 @@ def _withdrawn(lineage: Lineage, release: Release) -> dict[str, Labels]:
 
     if release.shape.timers:
         for name, new in (entry.calls | release.description.calls).items():
-            before = [entry.withdrawn.get(f"{name}()", {}), entry.calls.get(name, {})]
-            # A key like "ship()" stands for the arguments of the timers that call `ship`.
-            members[f"{name}()"] = withdrawn(before, new)
+            before = [entry.withdrawn.get(call_key(name), {}), entry.calls.get(name, {})]
+            members[call_key(name)] = withdrawn(before, new)
     return {name: lost for name, lost in members.items() if lost}
 
 
@@ -231,8 +230,8 @@ def with_new_members(release: Release, entry: CatalogEntry) -> dict[str, Labels]
     """
     old, new = entry.labels, release.labels
     if release.shape.timers:  # they store the arguments of writes, as in `_withdrawn`
-        old = old | {f"{name}()": labels for name, labels in entry.calls.items()}
-        new = new | {f"{name}()": labels for name, labels in release.description.calls.items()}
+        old = old | {call_key(name): labels for name, labels in entry.calls.items()}
+        new = new | {call_key(name): labels for name, labels in release.description.calls.items()}
 
     members = deepcopy(entry.withdrawn)
     for field, recorded in old.items():

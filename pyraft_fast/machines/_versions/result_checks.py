@@ -69,7 +69,7 @@ def check_timers(plan: Plan) -> None:
             for loss in timer_losses(plan.release, command, plan.old_entry):
                 raise CommandError(f"{loss}; {converting}")
         if unserved := sorted(waiting.keys() - kept):
-            # We name all of them, since a converter ends this check for its whole field.
+            # We name all of them, since one converter has to deal with the whole field.
             command, *others = unserved
             likewise = f". The same goes for {', '.join(map(repr, others))}" if others else ""
             advice = f"mark it since={plan.old_version} if its arguments mean the same"
