@@ -13,7 +13,7 @@ from tests.sim.edits import Edit, made
 pytestmark = pytest.mark.from_source
 
 QUICK = Options(seconds=0.5, kinds=(), diverges=True)
-STARTS = range(1, 301, 50)  # of the seeds that one test runs
+STARTS = range(1, 301, 10)  # of the seeds that one test runs
 _REPAIR, _RELOAD = "_server.repair.repair:Repair.", "_server.repair.reload:Reload."
 BUGS = {
     "a difference is overlooked": (
