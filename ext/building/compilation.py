@@ -23,6 +23,7 @@ from setuptools.command.build_ext import build_ext
 
 from . import options
 from .modules import read_modules
+from .precompiled_headers import PrecompiledHeaders
 
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
 # The helper functions of Cython and mypyc that hot modules spend their time in.
@@ -73,6 +74,7 @@ class ParallelBuild(build_ext):
         self.extensions.sort(key=_source_bytes, reverse=True)
         self._progress = Progress({path for each in self.extensions for path in each.sources})
         self._run_compiler = self.compiler.compile
+        self._headers = PrecompiledHeaders(self._run_compiler, Path(self.build_temp))
         self.compiler.compile = self._compile_all
         self.parallel = options.JOBS + 1  # one is linked while others are compiled
         with ThreadPoolExecutor(options.JOBS) as self._pool:
@@ -96,7 +98,8 @@ class ParallelBuild(build_ext):
             os.makedirs(os.path.dirname(target), exist_ok=True)
             shutil.copyfile(cached, target)
         else:
-            self._run_compiler([source], **arguments)
+            first_flags = self._headers.flags_for(arguments) if options.is_gcc() else []
+            self._run_compiler([source], extra_preargs=first_flags, **arguments)
             shutil.copyfile(target, f"{cached}.{os.getpid()}")
             os.replace(f"{cached}.{os.getpid()}", cached)
         self._progress.advance(source)
