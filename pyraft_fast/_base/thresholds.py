@@ -63,7 +63,9 @@ class Thresholds(ReplicatedThresholds):
     idle_long_list_min = 512  # the same for a list that has not been used lately
     list_block_elements = 128  # in each of those blocks
     raw_search_elements_max = 64  # a longer container remembers that it has no raw texts
-    patched_string_bytes_min = 4096  # a shorter string is copied for each change
+    # A shorter string is copied for each change. This must be at least 258: a change in place
+    # cannot handle the short headers that msgpack gives to strings of up to 255 bytes.
+    patched_string_bytes_min = 4096
     growing_positions_min = 32_768  # a dict with so many keys and gaps is resized in steps
     freed_values_max = 1024  # a larger value is freed in steps
 

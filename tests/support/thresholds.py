@@ -15,9 +15,14 @@ UNITS = {
     "decoded_bytes_max": 8,
     "record_values_max": 8,
     "long_queue_bytes_min": 512,
+    "patched_string_bytes_min": 64,
 }
-# The quick check takes two elements from each end of a list that is longer than these.
-LEAST = {"visited_entries_max": 4, "saved_entries_max": 4}
+LEAST = {
+    # The quick check takes two elements from each end of a list that is longer than these two.
+    "visited_entries_max": 4,
+    "saved_entries_max": 4,
+    "patched_string_bytes_min": 5,  # times its unit; the product needs at least 258
+}
 SHIPPED_SHARE = 0.2  # one lowered threshold can hide the path behind another
 # The pages of a scan are the server's choice, so a test that compares single pages keeps these.
 SCANS = ("whole_scan_elements_max", "whole_scan_chars_max", "scan_step_keys")

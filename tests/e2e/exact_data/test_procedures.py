@@ -60,8 +60,10 @@ class Workload:
     def send(self, client, commands):
         route = self.rng.choice(ROUTES)
         expected = send(self.reference, "plain", commands)
-        is_same = send(client, route, commands) == expected
-        assert is_same, f"the replies to {commands[0][:2]} differ, sent as {route}"
+        replies = send(client, route, commands)
+        for words, reply, wanted in zip(commands, replies, expected, strict=True):
+            if reply != wanted:  # pytest would take minutes to explain an `assert` on long values
+                pytest.fail(f"{words!s:.200}, sent as {route}: {reply!r:.200}, not {wanted!r:.200}")
 
     def call(self, client, name, *arguments):
         self.plain.run(name, arguments, client.execute_command(name, *arguments))
