@@ -9,8 +9,9 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 from pyraft_fast.client import Client
-from tests.e2e.cluster import eventually
+from tests.e2e.cluster import Node, eventually
 from tests.e2e.command_line import command
+from tests.support.samples import sample
 from tests.support.thresholds import as_source
 
 PROGRAM = """
@@ -75,6 +76,7 @@ READS = (
     "HPEXPIRETIME fields FIELDS 3 0 1 2",
 )
 ZONE = timezone(timedelta(hours=1))
+PARTS = 4  # tests that share the entries of one history, since each restore takes seconds
 
 
 def draw_writes(rng, rounds):
@@ -133,16 +135,27 @@ def make_history(node, program, writes):
     return seen
 
 
-@pytest.mark.parametrize(
-    ("seed", "rounds"), [(0, 1), *(pytest.param(n, 4, marks=pytest.mark.long) for n in (1, 2, 3))]
-)
-def test_every_moment_is_restored_exactly_and_takes_writes(nodes, tmp_path, seed, rounds):
-    rng, program = random.Random(seed), tmp_path / "bank.py"
+@pytest.fixture(scope="module", params=sample(1, range(4)))
+def history(request, tmp_path_factory):
+    """A stopped node, and what was read from it."""
+    seed, folder = request.param, tmp_path_factory.mktemp("history")
+    program = folder / "bank.py"
     program.write_text(as_source(THRESHOLDS) + PROGRAM.replace("CLASS", "Bank"))
-    old = nodes("1", program=[str(program)])
-    seen = make_history(old, program, draw_writes(rng, rounds))
+    writes = draw_writes(random.Random(seed), rounds=4 if seed else 1)
+    node = Node("1", folder / "n1", program=[str(program)])
+    try:
+        yield node, make_history(node, program, writes)
+    finally:
+        node.cleanup()
 
-    for index in range(1, max(seen) + 1):
+
+@pytest.mark.parametrize("first", range(1, PARTS + 1))
+def test_every_moment_is_restored_exactly_and_takes_writes(nodes, history, first):
+    rng = random.Random(first)
+    old, seen = history
+    (program,) = old.program
+
+    for index in range(first, max(seen) + 1, PARTS):
         new = nodes("1", program=old.program)
         flags = "--before-index", index + 1, "--dir", new.folder, "--program", program
         status, said = command("restore", old.folder, *flags)
