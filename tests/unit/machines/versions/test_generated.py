@@ -33,7 +33,8 @@ class ShortOrder:
 STATEMENTS = (
     "for order in m.orders.values(): order.price += N",
     "m.total += sum(order.price for order in m.orders.values())",
-    "m.orders.setdefault(N, Record(1)).price += 1",
+    # No order with a note has a negative price. A new record that equalled one would get its note.
+    "m.orders.setdefault(N, Record(-10_000)).price += 1",
     "m.orders.pop(N, 0)",
     "if N in m.orders: m.orders[N] = m.orders.pop(N)",
     "m.orders = {id + 1: order for id, order in m.orders.items()}",
@@ -72,6 +73,9 @@ class Version:
                 body[f"to_{field}"] = converts(self.names[field], before.names[field])(function)
         if before and rng.random() < 0.8:
             lines = [draw(rng) for _ in range(3)]
+            if self.record is ShortOrder and any("m.orders = " in line for line in lines):
+                # A new record in an assigned dict gets the note of the item that had its key.
+                lines = [line for line in lines if "Record" not in line]
             self.source = "\n".join(line for line in lines if not (self.drops and "counts" in line))
             body["migrate"] = lambda m, version: self.migrate(m)
 
