@@ -33,7 +33,6 @@ def test_a_restored_node_refuses_its_parent_and_keeps_the_backup(
     eventually(lambda: with_flag.client().get("order") == "paid", what=with_flag.text)
 
 
-@pytest.mark.smoke
 def test_a_restored_node_joins_only_a_cluster_founded_on_its_backup(
     nodes: Callable[..., Node], tmp_path: Path
 ) -> None:

@@ -354,6 +354,7 @@ threading.Thread(target=save).start()
 """
 
 
+@pytest.mark.long
 def test_a_checkpoint_is_copied_after_the_main_thread_has_ended(tmp_path: Path) -> None:
     command = [sys.executable, "-c", LATE_CHECKPOINT, tmp_path]
     subprocess.run(command, cwd=ROOT, check=True, timeout=WAIT_SECONDS)

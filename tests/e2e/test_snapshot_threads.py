@@ -62,7 +62,6 @@ def start(node: Node, path: Path, program: str) -> redis.Redis:
     return node.client()
 
 
-@pytest.mark.smoke
 def test_a_thread_that_logs_in_the_child_loses_no_data(node: Node, tmp_path: Path) -> None:
     program = tmp_path / "program.py"
     with start(node, program, FAILING_EXPORTS + RUN) as client:

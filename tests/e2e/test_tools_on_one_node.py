@@ -21,6 +21,7 @@ from tests.e2e.command_line import command
 from tests.e2e.http_client import ask
 from tests.e2e.redis_source import everything, fill, url
 from tests.e2e.redis_source import source as source
+from tests.support.samples import sample
 
 pytestmark = pytest.mark.smoke
 
@@ -102,13 +103,16 @@ def test_a_backup_into_a_pipe_is_described_on_standard_error(node: Node, tmp_pat
 
 @pytest.mark.parametrize(
     ("module", "program", "is_found"),
-    [
-        ("__init__", "kiosk", True),
-        ("__main__", "kiosk", True),
-        ("app", "./kiosk/", True),
-        ("state", "kiosk.state", True),
-        ("state", "kiosk", False),
-    ],
+    sample(
+        1,
+        [
+            ("__init__", "kiosk", True),
+            ("__main__", "kiosk", True),
+            ("app", "./kiosk/", True),
+            ("state", "kiosk.state", True),
+            ("state", "kiosk", False),
+        ],
+    ),
 )
 def test_a_program_may_be_a_package(node, tmp_path, module, program, is_found) -> None:
     package = tmp_path / "kiosk"

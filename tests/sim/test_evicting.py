@@ -13,11 +13,10 @@ from pyraft_fast._commands.state.footprint import Footprint
 from tests.sim import Options
 from tests.sim.patches import ACTIVE
 from tests.sim.run import Simulation
-from tests.support.samples import IS_LONG
 
 pytestmark = pytest.mark.from_source
 
-STARTS = range(1, 61, 10) if IS_LONG else range(1, 2)  # of the seeds that one test runs
+STARTS = range(1, 61, 10)  # of the seeds that one test runs
 
 
 def write(simulation: Simulation, rng: Random) -> None:
@@ -39,6 +38,7 @@ def used_bytes(_: Footprint) -> int:
     return 10**8 if now % 1 > 0.9 and now < simulation.shape.fault_seconds else 980
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", STARTS)
 def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch, first: int) -> None:
     """Memory is always short. Only expiring keys are evicted, and no client checks those."""

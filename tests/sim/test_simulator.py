@@ -29,7 +29,6 @@ from tests.unit.raft.invariants import Broken
 pytestmark = pytest.mark.from_source
 
 SEEDS = 200 if IS_LONG else 2
-FAULT_SECONDS = 0.0 if IS_LONG else 1.0  # 0: the seed decides
 CRASHES = {
     *map(" ".join, product(("power loss", "kill"), PHASES, ("write", "sync"))),
     *(f"power loss {phase} rename" for phase in PHASES),
@@ -37,8 +36,8 @@ CRASHES = {
 FINGERPRINT = """
 import hashlib
 from tests.sim import Options, simulate
-for seed in SEEDS:
-    report = simulate(seed, Options(trace=True, seconds=SECONDS))
+for seed in (3, 24):
+    report = simulate(seed, Options(trace=True))
     lines = hashlib.sha256("\\n".join(report.trace).encode()).hexdigest()
     print(seed, report.hash, report.steps, lines)
 """
@@ -98,6 +97,7 @@ def test_each_kind_of_fault_strikes(fault: str) -> None:
     assert not faults_missed(fault, {fault}, seeds=10)
 
 
+@pytest.mark.long
 def test_crashes_strike_in_each_phase_of_a_write_and_a_sync() -> None:
     assert not faults_missed("crash point", CRASHES, seeds=50)
 
@@ -113,22 +113,22 @@ def test_whole_runs_are_clean_after_each_of_those_crashes() -> None:
     assert not missed
 
 
+@pytest.mark.long
 def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
     """Storage functions default to the real disk, so a caller could forget to pass its own."""
     used: list[str] = []
     for name in ("create", "open", "stat", "rename", "unlink", "listdir", "free_bytes"):
         monkeypatch.setattr(OsDisk, name, lambda *_, name=name, **__: used.append(name))
     before = len(os.listdir("/proc/self/fd"))
-    simulate(24, Options(seconds=FAULT_SECONDS))
+    simulate(24)
     assert not used
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
+@pytest.mark.long
 def test_a_seed_decides_everything() -> None:
     """Two processes with different hash seeds produce the same run, to the last line."""
-    code = FINGERPRINT.replace("SEEDS", str((3, 24) if IS_LONG else (24,)))
-    code = code.replace("SECONDS", str(FAULT_SECONDS))
-    one, other = (command("-c", code, hash_seed=seed) for seed in ("1", "2"))
+    one, other = (command("-c", FINGERPRINT, hash_seed=seed) for seed in ("1", "2"))
     assert one.returncode == 0, one.stderr
     assert one.stdout == other.stdout
 

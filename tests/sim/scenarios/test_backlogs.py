@@ -9,6 +9,7 @@ from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process
+from tests.support.samples import sample
 
 CALL_SECONDS = 0.003
 COUNT = 1500  # they take nearly twice the time limit
@@ -67,7 +68,7 @@ def longest_wait(cluster, last):
     return max(waits)
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("role", sample(1, ["follower", "leader"]))
 @pytest.mark.parametrize("command", ["book", "seats.book"])
 def test_a_long_pipeline_gets_its_results_and_leaves_room(cluster, role, command):
     term, client = cluster.leader().info["term"], cluster.client(getattr(cluster, role)())

@@ -105,6 +105,7 @@ def test_a_repeated_difference_stops_no_node_and_suspends_the_handler(cluster):
     assert states(cluster) == {"{'state': False}"}
 
 
+@pytest.mark.long
 def test_followers_ask_for_the_check_that_the_leader_does_not_know_of(cluster):
     cluster.client().call("put", 250, "nid")
     cluster.leader().host.store.tracker.stored.unchecked.clear()  # as after a restart
@@ -144,6 +145,7 @@ def test_an_enum_is_its_value_on_a_node_that_restarts_before_the_check(cluster):
     cluster.run_until(lambda: restarted.info["digests_agreed_by_all"] >= index)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("value", ["set", "cycle"])
 def test_the_advice_about_an_unstorable_value_works(cluster, value, monkeypatch):
     # Checking a cycle takes real time, which would make a snapshot due on a slow host.

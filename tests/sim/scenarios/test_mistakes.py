@@ -176,6 +176,7 @@ def test_a_migration_that_crashes_only_after_its_rehearsal_costs_one_node(monkey
         assert "shop has version 2 now" in cluster.leader().log
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mistake", [sys.exit, crash])
 def test_a_default_factory_that_fails_in_the_background_costs_at_most_one_node(
     monkeypatch, mistake

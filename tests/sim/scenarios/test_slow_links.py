@@ -62,6 +62,7 @@ def test_a_transfer_shows_its_progress_and_outlasts_newer_snapshots(joining):
     joining.run_until(lambda: old.info["transfers"] == new.info["transfers"] == "")
 
 
+@pytest.mark.long
 def test_a_node_that_joins_by_log_shows_the_time_left():
     with Cluster(1) as cluster:
         client = cluster.client()

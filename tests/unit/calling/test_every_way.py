@@ -22,7 +22,7 @@ from pyraft_fast.errors import CommandError, HandlerError
 from pyraft_fast.machines._values.conversions.words import VERBATIM
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import WAIT_SECONDS, free_port
-from tests.support.samples import examples
+from tests.support.samples import examples, sample
 from tests.unit.client.ways import second_worker
 from tests.unit.machines.programs import kinds, scope
 from tests.unit.server.fake import eventually
@@ -238,7 +238,7 @@ def run(places, way, machine, test):
     return asyncio.run(asyncio.wait_for(main(), WAIT_SECONDS))
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", sample(4, WAYS))
 def test_generated_values_come_back_as_they_went_in(places, way):
     async def test(echoes):
         for at, values in enumerate(VALUES):

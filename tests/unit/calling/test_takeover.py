@@ -14,6 +14,7 @@ from tests.unit.client.ways import second_worker
 pytestmark = pytest.mark.from_source
 
 
+@pytest.mark.long
 def test_a_worker_that_stops_does_not_finish_loading_the_data(tmp_path, monkeypatch):
     is_loading, may_finish = threading.Event(), threading.Event()
     load = Applier.load

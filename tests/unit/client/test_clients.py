@@ -193,6 +193,7 @@ def test_a_client_needs_the_right_password(tmp_path: Path) -> None:
                 client.end()
 
 
+@pytest.mark.long
 def test_a_blocked_call_may_outlast_the_silence_timeout(scene: Scene) -> None:
     timeout = 3  # long enough to reconnect after a stall of the machine
     client, other = scene.client(timeout=timeout, silence=0.2), scene.client()

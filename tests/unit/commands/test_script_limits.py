@@ -10,6 +10,7 @@ from pyraft_fast._base.limits import ARGC_MAX, MIB, SCRIPT_STEPS_MAX
 from pyraft_fast._commands.lua import engine
 from pyraft_fast._legacy.commands import scripts as old_scripts
 from pyraft_fast.errors import CommandError, ReplyError
+from tests.support.samples import sample
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level
 
@@ -77,7 +78,7 @@ def rounds(node: FakeNode, body: str, setup: str = SETUP) -> int:
     return int(node.run("get", "n"))
 
 
-@pytest.mark.parametrize("body", SLOW)
+@pytest.mark.parametrize("body", sample(10, SLOW))
 def test_slow_work_ends_a_loop_early_and_alike(node: FakeNode, body: str, monkeypatch) -> None:
     other = restarted(node)
     idle, slow = rounds(node, ""), rounds(node, body)

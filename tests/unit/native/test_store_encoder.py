@@ -39,6 +39,7 @@ from pyraft_fast._native._snapshot import StoreEncoder
 from pyraft_fast._storage.parts import PartJoiner
 from pyraft_fast.errors import CommandError, SnapshotError
 from tests.support.platform import LINUX_ONLY
+from tests.support.samples import sample
 
 
 def never_freeze(key: Any, value: Any) -> tuple[int, Any]:
@@ -217,7 +218,7 @@ def private_bytes() -> int:
 @LINUX_ONLY
 @pytest.mark.skipif("asan" in os.environ.get("LD_PRELOAD", ""), reason="ASan holds freed memory")
 @pytest.mark.parametrize("is_one_key", [True, False])
-@pytest.mark.parametrize("kind", COLLECTIONS)
+@pytest.mark.parametrize("kind", sample(3, COLLECTIONS))
 def test_a_fork_copies_none_of_the_data(kind: str, is_one_key: bool) -> None:
     words = [f"{number:0300}" for number in range(30_000)]  # 10 MB
     make = COLLECTIONS[kind]

@@ -155,6 +155,7 @@ class Till(Machine):
         assert payment.amount != Decimal("1.10")
 
 
+@pytest.mark.long
 def test_models_get_valid_values_and_are_shown_as_code_that_runs() -> None:
     with pytest.raises(Fails) as failed:
         fuzz(Till, steps_max=3)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("case", ["frozen_time", "endless_values"])
 def test_the_compiled_modules_cope(case):
     script = Path(__file__).with_name("odd_values.py")

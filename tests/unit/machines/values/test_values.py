@@ -283,6 +283,7 @@ def test_a_value_that_contains_itself_is_refused() -> None:
     assert not run(lambda m: len(m.t))
 
 
+@pytest.mark.long
 def test_a_value_that_grows_deeper_is_refused_while_it_can_still_be_read() -> None:
     form = ValueType(Revision, "revisions")
     stored = form.keep(Revision())

@@ -11,6 +11,7 @@ import pytest
 from pyraft_fast._base.limits import NESTING_MAX, REPLY_BYTES_MAX
 from pyraft_fast._commands.noop import idle
 from pyraft_fast.future import Future
+from tests.support.samples import sample
 from tests.unit.server.fake import running
 
 
@@ -44,7 +45,7 @@ ANSWERS: dict[str, tuple[Callable[[], Any], Any]] = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("flags", ["we", "r", "a"])
+@pytest.mark.parametrize("flags", sample(1, ["we", "r", "a"]))
 @pytest.mark.parametrize("name", ANSWERS)
 def test_an_answer_without_form_names_its_handler(tmp_path: Path, name: str, flags: str) -> None:
     make, want = ANSWERS[name]
