@@ -138,6 +138,15 @@ def file_of(module: str) -> str:
     return str(getattr(home, "__file__", None) or getattr(loader, "path", ""))
 
 
+def read_source(definition: ModuleType | Callable[..., object]) -> str:
+    """Like `inspect.getsource`, but a missing source raises OSError under `python -W error` too."""
+    try:
+        return inspect.getsource(definition)
+    except DeprecationWarning as warning:
+        # Python 3.15 warns when it looks for the source of a module that has no file and no loader.
+        raise OSError("the source is not available") from warning
+
+
 def parse_source(source: str | bytes) -> ast.Module:
     """Like `ast.parse`, which in recent Pythons drops docstrings under `python -OO`."""
     tree = compile(source, "<source>", "exec", ast.PyCF_ONLY_AST, dont_inherit=True, optimize=0)
@@ -152,7 +161,7 @@ def module_tree(module: str) -> ast.Module | None:
         if home is None:
             return None
         if hasattr(home, "__file__") or not file_of(module).endswith(".py"):
-            return parse_source(inspect.getsource(home))
+            return parse_source(read_source(home))
         return parse_source(Path(file_of(module)).read_bytes())
     except (OSError, TypeError, SyntaxError, ValueError):
         return None

@@ -26,7 +26,7 @@ from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
 from pyraft_fast._commands.envelope import ONCE
-from pyraft_fast._commands.fingerprint import bare, parse_source
+from pyraft_fast._commands.fingerprint import bare, parse_source, read_source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
 from pyraft_fast._native import _keyspace
@@ -397,7 +397,7 @@ def _docstring(name: str, function: Callable[..., object]) -> str:
     if text or sys.flags.optimize < 2:
         return str(text or "")
     try:
-        source: Any = parse_source(textwrap.dedent(inspect.getsource(function))).body[0]
+        source: Any = parse_source(textwrap.dedent(read_source(function))).body[0]
         return ast.get_docstring(source) or ""
     except TypeError:  # a lambda, or another callable that has none
         return ""

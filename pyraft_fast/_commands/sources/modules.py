@@ -11,7 +11,6 @@ Both must get the same fingerprint, so `path_of` and `load` find source without 
 from __future__ import annotations
 
 import ast
-import inspect
 import re
 import sys
 from collections.abc import Iterator
@@ -22,7 +21,7 @@ from pathlib import Path
 from pkgutil import get_importer
 from typing import Final, NamedTuple, TypeAlias
 
-from pyraft_fast._commands.fingerprint import file_of, parse_source
+from pyraft_fast._commands.fingerprint import file_of, parse_source, read_source
 
 MODULES_MAX: Final = 10_000  # in the cache of sources
 # Matches `from a.b`, or `import (...)` over several lines, whose comments may contain ")", or
@@ -239,7 +238,7 @@ def _load(name: str, path: str, imported: object) -> SourceModule:
         if Path(path).is_file():
             text = decode_source(Path(path).read_bytes())
         else:
-            text = inspect.getsource(sys.modules[name])  # in a zip file
+            text = read_source(sys.modules[name])  # in a zip file
     except (OSError, KeyError, TypeError, SyntaxError, ValueError):
         text = ""
     return SourceModule(name, path, getattr(imported, "__package__", None) or package, text)

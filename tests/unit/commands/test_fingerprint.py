@@ -52,14 +52,14 @@ NUMBERS = itertools.count()
 
 
 @pytest.fixture
-def load(tmp_path: Path) -> Callable[[str], Any]:
+def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
     def load(text: str) -> Any:
         name = f"program_{next(NUMBERS)}"
         path = tmp_path / f"{name}.py"
         path.write_text(text)
         module = types.ModuleType(name)
         module.__file__ = str(path)
-        sys.modules[name] = module
+        monkeypatch.setitem(sys.modules, name, module)
         exec(compile(text, str(path), "exec"), vars(module))
         return module
 

@@ -3,12 +3,14 @@
 import ast
 import importlib
 import itertools
+import linecache
 import sys
+from types import ModuleType
 
 import pytest
 
 from pyraft_fast._commands import fingerprint, reach
-from pyraft_fast._commands.sources import dependencies
+from pyraft_fast._commands.sources import dependencies, modules
 from pyraft_fast._commands.sources.spelling import spell
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast.worker.redis_worker import RedisWorker
@@ -151,6 +153,16 @@ def test_an_edit_counts_if_it_may_matter(handler_version_of, caplog, style):
     assert not before.is_same(handler_version_of(program, "100", "200"))
     harmless = ("\n", "\r\n") if style in BY_MODULE else ("777", "888")
     assert before.is_same(handler_version_of(program, *harmless, imports=MODULES))
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_module_without_a_file_or_a_loader_has_no_source(tmp_path, monkeypatch):
+    module = ModuleType("vanished")
+    module.__file__ = str(tmp_path / "vanished.py")
+    monkeypatch.setitem(sys.modules, "vanished", module)
+    # `inspect` looks for a missing file only if it has once cached its lines.
+    monkeypatch.setitem(linecache.cache, module.__file__, (5, 0.0, ["pass\n"], module.__file__))
+    assert modules.load("vanished", module.__file__).text == ""
 
 
 def test_a_stated_version_ends_the_warning_and_the_comparison(handler_version_of, caplog):
