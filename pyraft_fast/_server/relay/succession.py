@@ -195,10 +195,12 @@ class Succession:
         if not names:
             return ""
 
+        # Any of a server's first workers may win the lock, so a sibling can be older than ours.
+        # After a takeover, however, an older worker may belong to the release before.
         later_seconds = worker.code.taken_at - own.code.taken_at
-        if later_seconds <= 0:  # a worker that started before ours cannot have a newer release
-            return ""
-        if later_seconds < SIBLING_SECONDS_MAX and is_running(own.worker_pid):
+        earlier_seconds_max = 0.0 if own.is_takeover else SIBLING_SECONDS_MAX
+        has_started_together = -earlier_seconds_max < later_seconds < SIBLING_SECONDS_MAX
+        if has_started_together and is_running(own.worker_pid):
             # This looks like a sibling of the worker that `own` came from. If that one had ended,
             # this could be its replacement in a quick reload. Differences between siblings must not
             # count, or a worker's number would restart the node for every worker.
@@ -207,6 +209,8 @@ class Succession:
                 f"workers that started together differ in {', '.join(names)}, so the node ignores "
                 "that until they agree"
             )
+            return ""
+        if later_seconds <= 0:  # a worker that started before ours cannot have a newer release
             return ""
         return f"the environment variable {names[0]}"
 
