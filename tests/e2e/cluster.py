@@ -341,6 +341,19 @@ class Cluster:
                 lambda n=node: f"node {n.nid} ready\n{self.tails()}",
             )
 
+    def wait_listed(self) -> None:
+        """Wait until a client that has the address of any one node can discover all the others.
+
+        CLUSTER SLOTS leaves out members that are loading, and can be a second out of date.
+        """
+
+        def lists_all(node: Node) -> bool:
+            with node.client() as client:
+                _first_slot, _last_slot, *members = client.execute_command("CLUSTER", "SLOTS")[0]
+            return len(members) == len(self.nodes)
+
+        eventually(lambda: all(map(lists_all, self.nodes)), what=self.tails)
+
     def tails(self) -> str:
         """The last lines of every node's output, for failure messages."""
         parts = []

@@ -136,6 +136,7 @@ def three(tmp_path: Path) -> Iterator[Ensemble]:
     try:
         made.launch()
         made.wait_ready()
+        made.wait_listed()
         yield made
     finally:
         made.cleanup()

@@ -38,6 +38,7 @@ def shop(tmp_path: Path) -> Iterator[Cluster]:
     program = tmp_path / "shop.py"
     program.write_text(PROGRAM.format(root=str(ROOT)))
     with cluster(tmp_path, 3, program=[str(program)]) as made:
+        made.wait_listed()
         yield made
 
 
