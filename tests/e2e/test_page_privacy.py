@@ -162,8 +162,11 @@ def test_a_release_that_cannot_take_over_shows_no_data(page: Page) -> None:
 def test_a_repair_and_a_crash_show_no_data(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, 3)
     members = ",".join(node.addr for node in cluster.nodes)
+    # Only the next leader can find the crashing call guilty, so that call must outlast the
+    # election. By default it would fail after 1.8 s without a leader, and these nodes may take 4 s.
+    flags = (*PATIENT, "--failover-wait", "10")
     try:
-        pages = [Page(node, "-e", members, *PATIENT) for node in cluster.nodes]
+        pages = [Page(node, "-e", members, *flags) for node in cluster.nodes]
         for page in pages:
             page.wait_ready()
         pages[0].shows('"settling":false')
