@@ -59,6 +59,8 @@ class Thresholds(ReplicatedThresholds):
     unpacked_collections_max = 4096  # those that were used longest ago are packed
     packed_cost_max = 16 * KIB  # characters, plus 16 per element; a larger collection is not packed
     view_elements_max = 128 * KIB  # scanned in packed values, before the next one is unpacked
+    # Do not change the next value. Below level 10, the push that reaches it replaces a list even if
+    # a handler holds that, unless this node has packed the list before. So old logs depend on it.
     long_list_min = 65_536  # elements from which a growing list packs its middle into blocks
     idle_long_list_min = 512  # the same for a list that has not been used lately
     list_block_elements = 128  # in each of those blocks

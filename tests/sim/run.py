@@ -257,7 +257,7 @@ class Simulation:
                 self.progress.begin()
             if shape.kinds:
                 self._leave_behind()
-            if shape.features & {"newest level", "old counters"}:  # only a new cluster asks itself
+            if shape.features & features.UPGRADING:  # only a new cluster asks itself
                 self.progress.send(self.leader() or self.machines["1"], "raft.upgrade")
             self.nemesis.begin()
             begin = world.now if shape.features else 0.0

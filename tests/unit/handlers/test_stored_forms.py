@@ -5,6 +5,7 @@ from enum import Enum
 
 import pytest
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._native._entry_level import begin_entry, end_entry
 from tests.unit.handlers.running import NOT_COMPARED, running
@@ -41,6 +42,17 @@ def test_only_old_levels_run_a_generator_ahead(method, level, count):
     finally:
         end_entry()
     assert len(jobs) == count
+
+
+@pytest.mark.parametrize("kind", [RedisList, LongList])
+def test_a_held_list_stays_in_place_when_a_push_makes_it_long(kind):
+    """At this length, a list is packed on a node where it was idle, but not after a restart."""
+    length = thresholds.long_list_min - 1
+    with running(kind=kind, length=length) as cluster:
+        cluster.write("node.store.data.create('k', kind(map(str, range(length))))")
+        cluster.write("held = data['k']; node.call('rpush', 'k', 'new'); held.popleft()")
+        assert cluster.command("llen", "k") == length
+        assert cluster.command("lindex", "k", 0) == "1"
 
 
 @pytest.mark.parametrize(
