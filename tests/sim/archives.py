@@ -102,6 +102,8 @@ class Archive:
             if player._service is not None:
                 player._service.loop.close()
         require(summary["index"] == index, "a restore reaches its entry", index, summary)
-        if self.simulation.diverging.struck is None:
+        # A handler that this node's program has edited is right to get another outcome.
+        has_met_edit = not {*summary["differing"]}.isdisjoint(summary["surely_edited"])
+        if self.simulation.diverging.struck is None and not has_met_edit:
             require(not summary["differing_index"], "a restore has the same outcomes", summary)
         return state_of(host.store)
