@@ -368,7 +368,8 @@ class Shard:
     def _write_ahead(self, words: list[object]) -> None:
         """Propose a system command for `Versions`, ahead of the clients' unsent writes.
 
-        It normally goes through the proposer, which resends it until it is applied exactly once.
+        It normally goes through the proposer, which drops it if it cannot be sent in time, and
+        otherwise resends it until it is applied exactly once.
         `propose_control` bypasses the proposer, but may lose or repeat the command. So we use that
         only where the proposer cannot get the command through:
 

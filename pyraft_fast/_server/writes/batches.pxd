@@ -21,6 +21,7 @@ cdef class OpenBatch(CallTally):
     cdef public list ops
     cdef public Py_ssize_t nbytes
     cdef public double born
+    cdef public bint has_overtaken
 
     cdef reset(self)
 

@@ -59,6 +59,7 @@ class OpenBatch(CallTally):
         self.ops: Ops = []
         self.nbytes = 0  # of the commands
         self.born = 0.0
+        self.has_overtaken = False  # it was queued ahead of older batches
         self.clear_tally()
 
 

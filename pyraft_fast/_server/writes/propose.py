@@ -304,14 +304,17 @@ class Proposer:
         self._note_calls(batch, target, words)
         batch.ops.append(requester)
         requester.expect(1)
+        batch.has_overtaken = True
+        self._queue_first(batch)
+        self._sweep_soon()
+        self._schedule()
 
+    def _queue_first(self, batch: OpenBatch) -> None:
         # The queue can only append, so we rotate it until the new batch is in front.
         self._unsent.append(batch)
         for _ in range(self._unsent.size - 1):
             self._unsent.append(self._unsent.popleft())
         self.flow.unsent_bytes += batch.nbytes
-        self._sweep_soon()
-        self._schedule()
 
     def tick(self) -> None:
         """Propose an empty batch, whose timestamp expires keys."""
@@ -731,8 +734,7 @@ class Proposer:
 
         self._give_up_sent(sent)
         error = self._unsent_error(self.why_held() if unsent else "")
-        for _ in range(unsent):
-            self._refuse(self._next_unsent().ops, error)
+        self._give_up_unsent(unsent, oldest, error)
         if is_open_late:
             self._refuse(self._open_next().ops, error)
         if self._unsent.size or self.open.ops or self.flow.is_full:
@@ -756,6 +758,23 @@ class Proposer:
             requester = op.requester if isinstance(op, PiggybackedRead) else op
             requester.refuse(error if requester is op else retry)
             requester.wake(self.senders_to_flush)
+
+    def _give_up_unsent(self, count: int, oldest: float, error: RaftException) -> None:
+        """Refuse the first `count` unsent batches, except system commands born after `oldest`.
+
+        No client waits for those, so they need not fail to keep answers in order. A new leader may
+        put a migration's step ahead of a write that has waited through the election. If the step
+        failed with that write, its job would not be told, and would wait seconds for it.
+        """
+        kept = []
+        for _ in range(count):
+            batch = self._next_unsent()
+            if batch.has_overtaken and batch.born > oldest:
+                kept.append(batch)
+            else:
+                self._refuse(batch.ops, error)
+        for batch in reversed(kept):
+            self._queue_first(batch)
 
     def _give_up_sent(self, count: int) -> None:
         """Time out the first `count` sent batches. They stay in the session."""

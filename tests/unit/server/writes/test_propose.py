@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgpack
 import pytest
 
 from pyraft_fast._base import limits
+from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
@@ -264,6 +266,28 @@ def test_without_a_leader_the_answer_comes_before_quick_clients_give_up() -> Non
     proposer.set_serving(False)
     proposer.sweep(began + limits.LEADERLESS_SECONDS_MAX - 0.1)
     assert (sender.answers, waiter.answers) == (["Uncertain"], ["ClusterDown"])
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_system_command_does_not_fail_with_the_write_that_it_has_overtaken(is_open: bool) -> None:
+    """It still has a time limit of its own, or such commands would pile up without a leader."""
+    bench = Bench()
+    proposer, writer, began = bench.proposer, Told(), bench.loop.now
+    proposer.set_serving(False)
+    proposer.write(writer, ["incr", "n"], 0)
+    proposer.write_ahead(["late"], SYSTEM_TARGET)
+    bench.loop.now += 1
+    if not is_open:
+        bench.loop.turn()
+    proposer.write_ahead(["second"], SYSTEM_TARGET)
+    proposer.write_ahead(["first"], SYSTEM_TARGET)
+
+    proposer.sweep(began + limits.LEADERLESS_SECONDS_MAX + 0.1)
+    assert writer.answers == ["ClusterDown"]
+    proposer.set_serving(True)
+    bench.loop.turn()
+    assert [msgpack.unpackb(payload)[1] for payload in bench.pipe.payloads] == ["first", "second"]
+    assert proposer.flow.unsent_bytes == 0
 
 
 def test_a_write_that_has_waited_joins_no_batch_with_a_later_deadline() -> None:
