@@ -16,13 +16,15 @@ from __future__ import annotations
 
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import PurePath
-from typing import Final
+from typing import Any, Final
 
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.codecs.maps import needs_null_escape
 from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.traits.contents import TypeContents
 
 # These foreign types have the same text in every version of Python and pydantic.
@@ -48,7 +50,8 @@ class KeyTraits(TypeContents):
         self.has_sets = any(map(_is_set, self.codecs))
         self.has_changing_text = any(map(_has_changing_text, self.foreign))
         self.has_unsortable_sets = any(map(_is_unsortable_set, self.codecs))
-        self.has_mixed_scalars = any(map(_is_mixed, self.scalars))
+        has_alike_members = any(map(_has_alike_members, self.codecs))
+        self.has_mixed_scalars = has_alike_members or any(map(_is_mixed, self.scalars))
         self.escapes_null = needs_null_escape(root)
 
 
@@ -74,6 +77,26 @@ def _is_unsortable_set(codec: Codec) -> bool:
         for child in codec.children()
         for inner in child.walk(set())
     )
+
+
+def _has_alike_members(codec: Codec) -> bool:
+    """Whether one member of an enum or a `Literal` is the text of another, as "1.5" is of 1.5."""
+    members = _members_of(codec)
+    texts = {data for data in members if type(data) is str}
+    return any(to_json(data) in texts for data in members if type(data) is not str)
+
+
+def _members_of(codec: Codec) -> list[Any]:
+    """The values that a type lists. A mixed `Literal` has either codec, by msgspec's version."""
+    if isinstance(codec, Members):
+        return codec.values + [None] * codec.is_optional
+    members: list[Any] = []
+    for info in codec.infos if isinstance(codec, Scalar) else ():
+        if isinstance(info, msgspec_types.LiteralType):
+            members += info.values
+        elif isinstance(info, msgspec_types.NoneType):
+            members.append(None)
+    return members
 
 
 def _is_mixed(scalar: Scalar) -> bool:
