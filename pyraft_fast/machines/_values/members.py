@@ -51,6 +51,10 @@ class Members(PseudoScalar):
         if isinstance(member, Enum):
             self.names[member.name] = own
 
+    def allowed_values(self) -> list[Any]:
+        """The members' `values`, and None if the type is optional."""
+        return [*self.values, None] if self.is_optional else self.values
+
     def or_none(self) -> Members:
         return Members(self.cls, self.place, True)
 

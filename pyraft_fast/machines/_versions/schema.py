@@ -102,7 +102,7 @@ def _describe(codec: Codec, where: str, outer: tuple[Codec, ...], walk: FieldWal
     match codec:
         # An enum whose values msgspec cannot store, such as Decimals.
         case Members():
-            return {repr(data): {} for data in codec.values + [None] * codec.is_optional}
+            return {repr(data): {} for data in codec.allowed_values()}
         # CUSTOM is a class whose structure we cannot see. If it is a container, it has parts.
         case Scalar():
             return {

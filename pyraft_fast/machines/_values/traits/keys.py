@@ -89,9 +89,12 @@ def _has_alike_members(codec: Codec) -> bool:
 def _members_of(codec: Codec) -> list[Any]:
     """The values that a type lists. A mixed `Literal` has either codec, by msgspec's version."""
     if isinstance(codec, Members):
-        return codec.values + [None] * codec.is_optional
+        return codec.allowed_values()
+    if not isinstance(codec, Scalar):
+        return []
+
     members: list[Any] = []
-    for info in codec.infos if isinstance(codec, Scalar) else ():
+    for info in codec.infos:
         if isinstance(info, msgspec_types.LiteralType):
             members += info.values
         elif isinstance(info, msgspec_types.NoneType):

@@ -136,7 +136,7 @@ def test_a_hashable_class_can_be_a_key():
 
 @pytest.mark.parametrize("kind", [Path, HttpUrl, SecretStr])
 def test_a_listed_class_is_not_encoded_again(kind):
-    if kind.__hash__ is None:
+    if kind is HttpUrl and HttpUrl.__hash__ is None:
         pytest.skip("pydantic 2.10.0 gives its URLs no hash, so they count as mutable")
     assert form_of(kind).is_fixed
 
