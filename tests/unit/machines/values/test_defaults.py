@@ -297,7 +297,10 @@ def paid(level: int = 4) -> Bench:
     return run
 
 
-@pytest.mark.parametrize("level", [3, 4])
+# An attribute that the legacy types forget to set is False when compiled, and raises from source.
+@pytest.mark.parametrize(
+    "level", [3, 4, pytest.param(4, marks=pytest.mark.from_source, id="4-source")]
+)
 def test_an_enum_that_is_renumbered_is_refused(level: int) -> None:
     run = release(paid(level), {"t": dict[str, list[Inserted]]})
     run.store.agree(run.store.agreement._replace(level=level))
