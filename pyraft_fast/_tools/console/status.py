@@ -83,10 +83,13 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
     info = _parse(text)
     if "raft_role" not in info:
         raise RaftException(f"the server at {member} is not a pyraft-fast node")
+
+    # The leader's view of its peers can be a second old. We keep every node's own answer, or else
+    # the problems of one that has just restarted would be hidden behind "down".
     later = named.members[named.members.index(member) + 1 :]
-    listed = _raft_infos(named, [*map(str, later)])
+    listed = {info.get("raft_node_addr", str(member)): info}
+    listed |= _raft_infos(named, [*map(str, later)])
     if info["raft_ready"] != "1":  # it may take its peers for down
-        listed = {info.get("raft_node_addr", str(member)): info} | listed
         listed |= _peer_infos(named, max(listed.values(), key=_standing))
     for other in listed:  # a node that is cut off, removed or stuck cannot speak for the others
         if _standing(listed[other]) > _standing(info):

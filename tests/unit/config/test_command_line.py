@@ -369,6 +369,26 @@ def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> No
     assert found["problems"] == ["127.0.0.1:1 is not ready: no leader"]
 
 
+@pytest.mark.parametrize("ports", [(1,), (1, 2), (2, 1)])
+def test_status_hears_a_restarted_node_that_the_leader_still_takes_for_down(monkeypatch, ports):
+    def ask(named: Any, member: Any, *words: Any) -> str:
+        leads, peer = member.port == 2, 3 - member.port
+        return (
+            f"raft_node_id:{member.port}\nraft_ready:1\nraft_term:2\nraft_cluster_id:7\n"
+            f"raft_role:{'leader' if leads else 'follower'}\nraft_voters:1,2\n"
+            "raft_leader_id:2\nraft_leader_addr:127.0.0.1:2\n"
+            f"raft_machines_refused:{'' if leads else 'renamed'}\n"
+            f"raft_peer0:nid={peer},addr=127.0.0.1:{peer},role=voter,up={not leads}"
+        )
+
+    named = SimpleNamespace(members=[parse_address(f"127.0.0.1:{port}") for port in ports])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    found = status.fetch(named)
+    assert [member["state"] for member in found["members"]] == ["not ready", "ready"]
+    assert found["problems"] == ["the program of 127.0.0.1:1 does not fit the data: renamed"]
+
+
 @pytest.mark.parametrize(
     ("ready", "up", "problem"),
     [
