@@ -13,7 +13,7 @@ CORES = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 # A compiled module inlines the constants that it imports, so any source can change the build.
 SOURCES := setup.py pyproject.toml $(wildcard ext/*.* ext/*/*.*) $(shell find pyraft_fast -name '*.py' -o -name '*.pxd')
 
-.PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix test-arm check-macos sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels release test test-long test-libraries test-lowest test-posix test-arm check-macos sanitize coverage check check-linux check-quietly pytest docs fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -33,7 +33,7 @@ wheels:
 release: docs
 	@$(MAKE) --no-print-directory wheels
 
-## Every check, and all tests but the long ones. Files run side by side: WORKERS=1 for one after another,
+## The checks, and all tests but the long ones. Files run side by side: WORKERS=1 for one after another,
 ## ARGS="-n 0 --pdb" to look into a failure.
 WORKERS ?= $(shell cores=$(CORES); echo $$((cores < 8 ? cores + 1 : 8)))
 test: $(VENV)/.ready-test
@@ -47,9 +47,11 @@ $(VENV)/.collected: | $(VENV)/.ready-test
 	@$(PYTEST) --collect-only --quiet >/dev/null || true
 	@touch $@
 
-# The checks use the time that the tests spend waiting, and print only if they fail.
+# The checks use the time that the tests spend waiting, and print only if they fail. A second pass
+# of mypy, as on macOS, would outlast the quick tests, so only the long ones include it.
+CHECKS = $(if $(PYRAFT_FAST_TEST_LONG),check,check-linux)
 check-quietly:
-	@output=$$(nice $(MAKE) --no-print-directory check 2>&1) || { printf '\n%s\n' "$$output"; exit 1; }
+	@output=$$(nice $(MAKE) --no-print-directory $(CHECKS) 2>&1) || { printf '\n%s\n' "$$output"; exit 1; }
 
 ## The lines and branches that `make test` runs in the tests' own processes. Quickest on Python 3.14.
 coverage: $(VENV)/.ready-test
@@ -131,11 +133,13 @@ docs: $(VENV)/.ready-test
 	@echo "to read and search it: $(BIN)/python -m http.server -b 127.0.0.1 -d build/site"
 
 ## Style, types and the manual only; changes no source.
-check: $(VENV)/.ready-test docs
+check: check-linux
+	$(BIN)/mypy --platform darwin --no-warn-unreachable --cache-dir .mypy_cache/darwin
+
+check-linux: $(VENV)/.ready-test docs
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy --platform linux
-	$(BIN)/mypy --platform darwin --no-warn-unreachable --cache-dir .mypy_cache/darwin
 	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini $(patsubst %.pyx,pyraft_fast._native.%,$(notdir $(wildcard ext/*/*.pyx)))
 
 fix: $(VENV)/.ready-test

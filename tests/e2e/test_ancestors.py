@@ -6,14 +6,11 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-
 from pyraft_fast.client import Client
 from tests.e2e.cluster import Node, eventually, free_port
 from tests.e2e.command_line import command
 
 
-@pytest.mark.smoke
 def test_a_restored_node_refuses_its_parent_and_keeps_the_backup(
     nodes: Callable[..., Node], tmp_path: Path
 ) -> None:
@@ -53,7 +50,6 @@ def test_a_restored_node_joins_only_a_cluster_founded_on_its_backup(
     assert "does not join it" in drill.text()
 
 
-@pytest.mark.smoke
 def test_a_client_follows_through_a_recovery_and_a_restore(nodes: Callable[..., Node]) -> None:
     first, second = nodes("1").start(), nodes("2")
     eventually(first.is_ready)

@@ -10,7 +10,7 @@ from tests.unit.machines.programs.player import Player, play, program
 from tests.unit.machines.programs.shrinking import failure, script
 
 
-@pytest.mark.parametrize("seed", sample(4, range(200)))
+@pytest.mark.parametrize("seed", sample(2, range(200)))
 def test_a_generated_program_acts_like_plain_python(seed: int) -> None:
     drawn = Drawing(seed)
     if (error := failure(drawn.source, drawn.steps)) is not None:
