@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import math
+import re
 
 import msgpack
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.lua import engine
@@ -55,6 +56,9 @@ SETTINGS = st.sampled_from(
         "cjson.decode_invalid_numbers(false)",
     ]
 )
+# The twin rounds a positive integer of eight bytes after each byte, where Redis rounds it once.
+# So it reads 2**62 + 513 as 2**62, although 2**62 + 1024 is nearer. Old logs depend on that.
+ROUNDED_BY_TWIN = re.compile(rb"(\xcf.|\xd3[\x00-\x7f]).{7}", re.DOTALL)
 OLD, NEW = at_level(6), at_level(LEVEL)
 
 
@@ -78,10 +82,19 @@ def test_json_is_decoded_or_refused_alike(document: str, setting: str) -> None:
 
 @given(st.binary(max_size=12))
 def test_any_bytes_are_unpacked_or_refused_alike(data: bytes) -> None:
-    if b"\xcf" not in data:  # the twin rounds such an integer at each of its bytes
+    if not ROUNDED_BY_TWIN.search(data):
         assert_alike("", "cmsgpack.pack(0, cmsgpack.unpack(ARGV[1]))", text(data))
         assert_alike("", "cmsgpack.pack(cmsgpack.unpack_limit(ARGV[1], 2, 1))", text(data))
         assert_alike("", "(cmsgpack.unpack_one(ARGV[1], 3))", text(data))
+
+
+@pytest.mark.parametrize("code", [b"\xcf", b"\xd3"], ids=["uint64", "int64"])
+@given(number=st.integers(0, 2**63 - 1))
+@example(number=2**62 + 513)
+def test_an_integer_of_eight_bytes_becomes_the_nearest_number(code: bytes, number: int) -> None:
+    script = "return string.format('%.17g', cmsgpack.unpack(ARGV[1]))"
+    shown_number = NEW.run("eval", script, "0", text(code + number.to_bytes(8, "big")))
+    assert float(shown_number) == float(number)
 
 
 @pytest.mark.parametrize("number", [*EDGES, 0.1, 1.5, math.inf])
