@@ -195,7 +195,10 @@ cdef object packed_alone(object value):
 
 
 cdef list plain_of(object value, int form):
-    """The snapshot form of one of our types, or None if a part of it is referenced elsewhere."""
+    """The snapshot form of one of our types, or None if it must stay unpacked.
+
+    That is so if a part of it is referenced elsewhere. The caller checks the contents.
+    """
     if form == FORM_DEQUE:
         return list_of(value)
     if form == FORM_TREE:
@@ -208,10 +211,23 @@ cdef list plain_of(object value, int form):
     scores, entries = value.scores, value.entries
     if refs_of(<PyObject*> scores) != 2 or refs_of(<PyObject*> entries) != 2:
         return None
-    for score in (<dict> scores).values():
-        if type(score) is not float:  # only a program's handler can cause this
-            return None
-    return entries.flat(0, len(scores))
+    return entries.flat(0, len(scores)) if can_pack_scores(scores) else None
+
+
+cdef bint can_pack_scores(dict scores) except -1:
+    """Whether the members and scores of a sorted set have the right types, and fit the budget.
+
+    Ask this before `flat`, which decodes every binary member. That takes 30 ms for a megabyte, and
+    one step of cooling can meet the same set a thousand times, since each ZADD may queue its key.
+    """
+    cdef Py_ssize_t cost = 0
+    for member, score in scores.items():
+        if type(member) is not str or type(score) is not float:  # only a handler can cause this
+            return False
+        cost += 2 * ELEMENT_COST + PyUnicode_GET_LENGTH(member)
+        if cost > sizes.packed_cost_max:
+            return False
+    return True
 
 
 cdef bint can_pack(PyObject* value, int depth, Py_ssize_t* cost) except -1:

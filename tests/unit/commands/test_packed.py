@@ -6,6 +6,7 @@ import copy
 import gc
 import json
 import sys
+import tracemalloc
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
@@ -13,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.store import Store
@@ -94,6 +96,37 @@ def test_a_value_that_would_not_survive_packing_stays_unpacked(value: Any) -> No
     del value
     assert lying(cooled(store))["k"] is not Packed
     assert id(store.data["k"]) == identity
+
+
+@pytest.mark.parametrize(("excess", "kind"), [(0, Packed), (1, SortedSet)])
+def test_a_sorted_set_is_packed_up_to_the_limit(excess: int, kind: type) -> None:
+    store = store_with(ALL)
+    length = thresholds.packed_cost_max - 2 * 16 + excess  # its score is an element too
+    store.data["k"] = SortedSet([("\udcff" * length, 1.0)])
+    assert lying(cooled(store))["k"] is kind
+
+
+@pytest.mark.allocations
+@pytest.mark.parametrize(
+    "make",
+    [
+        dict.fromkeys, RedisList, RedisSet,
+        lambda texts: SortedSet((text, 1.0) for text in texts),
+        lambda texts: ExpiringHash.of_flat([part for text in texts for part in (text, "v", 9)]),
+    ],
+    ids=["hash", "list", "set", "sorted set", "expiring hash"],
+)  # fmt: skip
+def test_large_elements_are_not_copied_to_learn_that_they_are_too_large(make: Any) -> None:
+    store, length = store_with(ALL), 100_000
+    store.data["k"] = make([f"{number}" + "\udcff" * length for number in range(3)])
+    tracemalloc.start()
+    try:
+        cooled(store)
+        peak_bytes = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert lying(store)["k"] is not Packed
+    assert peak_bytes < length
 
 
 def test_a_value_is_not_packed_while_it_is_referenced() -> None:
