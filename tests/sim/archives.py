@@ -102,8 +102,9 @@ class Archive:
             if player._service is not None:
                 player._service.loop.close()
         require(summary["index"] == index, "a restore reaches its entry", index, summary)
-        # A handler that this node's program has edited is right to get another outcome.
+        # A handler that this node's program has edited is right to get another outcome. So is one
+        # that it lacks, and `restore` then asks for the right program.
         has_met_edit = not {*summary["differing"]}.isdisjoint(summary["surely_edited"])
-        if self.simulation.diverging.struck is None and not has_met_edit:
+        if self.simulation.diverging.struck is None and not (has_met_edit or summary["missing"]):
             require(not summary["differing_index"], "a restore has the same outcomes", summary)
         return state_of(host.store)
