@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
+import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from ssl import SSLError
@@ -49,6 +50,8 @@ UNSAVED: Final = (
 )
 ASKED_AT_ONCE: Final = 32
 CONNECT_SECONDS: Final = 0.5
+REFRESH_SECONDS_MAX: Final = 2.0  # a node refreshes its view of its peers every second
+POLL_SECONDS: Final = 0.05
 Info = dict[str, str]
 
 
@@ -101,6 +104,7 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
             theirs = _parse(ask(named, leader, "INFO"))
             if theirs.get("raft_cluster_id") == info["raft_cluster_id"]:
                 member, info = leader, theirs
+    info = _refreshed(named, member, info)
     groups = _groups(named, member) if info.get("cluster_enabled") == "1" else []
     status = summarize(info, str(member), groups)
     status["migrations"] = info.get("raft_migrations", "")
@@ -129,6 +133,37 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
         status["problems"].append(problem)
         status["health"] = status["health"].replace("healthy", "degraded")
     return status
+
+
+def _refreshed(named: ParsedAddresses, member: Address, info: Info) -> Info:
+    """Ask `member` again while it doubts a peer that says it is ready, and return its last INFO.
+
+    A rollout restarts a node, waits for its /readyz, and runs `status` before the next restart. The
+    leader may then list that node as down for another second. We cannot just believe the node,
+    because it may hear a leader that does not hear it. So the leader keeps the last word.
+    """
+    ready = {address for address in _doubted(info) if _says_ready(named, address)}
+    deadline = time.monotonic() + REFRESH_SECONDS_MAX
+    with contextlib.suppress(RaftException):  # its earlier answer is then the best that we have
+        while ready & _doubted(info) and time.monotonic() < deadline:
+            time.sleep(POLL_SECONDS)
+            info = _parse(ask(named, member, "INFO"))
+    return info
+
+
+def _doubted(info: Info) -> set[str]:
+    """The addresses of the peers that a node lists as down or not ready."""
+    peers = (_member(peer, info["raft_leader_id"]) for peer in _listed(info, "raft_peer"))
+    return {peer["address"] for peer in peers if peer["state"] != "ready"}
+
+
+def _says_ready(named: ParsedAddresses, address: str) -> bool:
+    """Wait only briefly for the answer, since the node may really be down or frozen."""
+    try:
+        text = ask(named, parse_address(address), "INFO", "raft", timeout_seconds=CONNECT_SECONDS)
+    except RaftException:
+        return False
+    return _parse(text).get("raft_ready") == "1"
 
 
 def _outsiders(

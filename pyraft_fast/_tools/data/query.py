@@ -64,7 +64,13 @@ def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:
     return named._replace(members=[at for at, node in answers.items() if node.cluster == cluster])
 
 
-def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool = False) -> Any:
+def ask(
+    named: ParsedAddresses,
+    member: Address,
+    *words: Any,
+    needs_login: bool = False,
+    timeout_seconds: float = ANSWER_SECONDS,
+) -> Any:
     """Run one command on `member`, with the credentials in `named`, and return its reply.
 
     We send AUTH and the command together. If AUTH fails, the node runs the command as the default
@@ -77,7 +83,7 @@ def ask(named: ParsedAddresses, member: Address, *words: Any, needs_login: bool 
     commands.append([*words])
     try:
         with contextlib.closing(
-            ServerConnection(member, ANSWER_SECONDS, named.context)
+            ServerConnection(member, timeout_seconds, named.context)
         ) as connection:
             connection.send(b"".join(map(encode_command, commands)))
             *login, reply = connection.receive(len(commands))

@@ -22,6 +22,25 @@ from pyraft_fast.node import RaftNode
 from tests.unit.server.fake import eventually, running
 
 
+class Clock:
+    """Stands in for the module `time`, so that no test has to wait."""
+
+    now = 0.0
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def sleep(self, seconds: float) -> None:
+        self.now += seconds
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    clock = Clock()
+    monkeypatch.setattr(status, "time", clock)
+    return clock
+
+
 def said(words: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str]:
     try:
         code: object = cli.main(words.split())
@@ -82,7 +101,7 @@ def test_the_short_help_has_all_commands_and_real_flags(capsys: pytest.CaptureFi
 def test_status_misses_only_nodes_that_the_user_has_named(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         if member.port != 5010:
             raise NoAnswer("connection refused")
         fields = ("ready", "node_id", "voters", "leader_id", "cluster_id", "term")
@@ -234,7 +253,7 @@ def test_status_goes_past_a_node_that_refuses(monkeypatch: pytest.MonkeyPatch) -
 def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPatch) -> None:
     """Node 1 has been removed, and node 2 goes on alone."""
 
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         is_removed = member.port == 1
         return (
             f"raft_node_id:{member.port}\nraft_ready:{int(not is_removed)}\nraft_term:2\n"
@@ -250,7 +269,7 @@ def test_status_prefers_a_listed_node_that_is_ready(monkeypatch: pytest.MonkeyPa
 
 
 def test_status_prefers_a_member_to_an_empty_node(monkeypatch: pytest.MonkeyPatch) -> None:
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         term = 7 * (member.port == 2)
         return (
             f"raft_node_id:{member.port}\nraft_ready:0\nraft_term:{term}\nraft_cluster_id:{term}\n"
@@ -265,7 +284,7 @@ def test_status_prefers_a_member_to_an_empty_node(monkeypatch: pytest.MonkeyPatc
 
 @pytest.mark.parametrize("cause", [WrongPass("rejected the password"), ssl.SSLError(1, "expired")])
 def test_status_says_why_a_running_node_cannot_be_asked(monkeypatch: Any, cause) -> None:
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         if member.port != 1:
             (silence := NoAnswer()).__context__ = cause
             raise silence if isinstance(cause, OSError) else cause
@@ -285,7 +304,7 @@ def test_status_says_why_a_running_node_cannot_be_asked(monkeypatch: Any, cause)
 @pytest.mark.parametrize("is_listed", [False, True])
 @pytest.mark.parametrize("is_in_reach", [False, True])
 def test_status_names_a_node_that_does_not_answer(monkeypatch: Any, is_listed, is_in_reach) -> None:
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         if member.port != 1:
             raise NoAnswer
         return (
@@ -309,7 +328,7 @@ def test_status_names_a_node_that_does_not_answer(monkeypatch: Any, is_listed, i
 
 
 def test_status_does_not_trust_the_view_of_a_node_that_is_not_ready(monkeypatch: Any) -> None:
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         if member.port == 3:
             raise NoAnswer
         return (
@@ -329,7 +348,7 @@ def test_status_does_not_trust_the_view_of_a_node_that_is_not_ready(monkeypatch:
 
 @pytest.mark.parametrize("why", [status.DISK_STUCK, status.DISK_FULL])
 def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any, why: str) -> None:
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         if member.port == 3:
             raise NoAnswer
         nid, is_stuck = member.port, member.port == 2
@@ -351,7 +370,7 @@ def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any, why
 
 
 def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> None:
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         is_ready, peer = member.port == 2, 3 - member.port
         return (
             f"raft_node_id:{member.port}\nraft_ready:{int(is_ready)}\nraft_term:2\n"
@@ -371,7 +390,7 @@ def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> No
 
 @pytest.mark.parametrize("ports", [(1,), (1, 2), (2, 1)])
 def test_status_hears_a_restarted_node_that_the_leader_still_takes_for_down(monkeypatch, ports):
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         leads, peer = member.port == 2, 3 - member.port
         return (
             f"raft_node_id:{member.port}\nraft_ready:1\nraft_term:2\nraft_cluster_id:7\n"
@@ -389,6 +408,34 @@ def test_status_hears_a_restarted_node_that_the_leader_still_takes_for_down(monk
     assert found["problems"] == ["the program of 127.0.0.1:1 does not fit the data: renamed"]
 
 
+@pytest.mark.parametrize("view", ["up=False", "up=True,ready=False"])
+@pytest.mark.parametrize(
+    ("is_ready", "stale_seconds", "health", "waited_seconds"),
+    [
+        (True, 0.9, "healthy", 0.9),  # it has just restarted
+        (True, 60, "degraded", status.REFRESH_SECONDS_MAX),  # the leader does not hear it
+        (False, 0.9, "degraded", 0),
+    ],
+)
+def test_status_lets_the_leader_notice_a_node_that_says_it_is_ready(
+    monkeypatch, clock, view, is_ready, stale_seconds, health, waited_seconds
+):
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
+        if member.port == 3:
+            return f"raft_ready:{int(is_ready)}"
+        return (
+            "raft_node_id:1\nraft_ready:1\nraft_term:2\nraft_cluster_id:7\nraft_role:leader\n"
+            "raft_voters:1\nraft_leader_id:1\nraft_leader_addr:\n"
+            "raft_peer0:nid=3,addr=127.0.0.1:3,role=observer,"
+        ) + (view if clock.now < stale_seconds else "up=True,ready=True")
+
+    named = SimpleNamespace(members=[parse_address("127.0.0.1:1")])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    assert status.fetch(named)["health"] == health
+    assert clock.now == pytest.approx(waited_seconds, abs=2 * status.POLL_SECONDS)
+
+
 @pytest.mark.parametrize(
     ("ready", "up", "problem"),
     [
@@ -398,7 +445,7 @@ def test_status_hears_a_restarted_node_that_the_leader_still_takes_for_down(monk
     ],
 )
 def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch, ready, up, problem):
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         if member.port not in up:
             raise RaftException("connection refused")
         fields = ("node_id", "voters", "leader_id", "cluster_id", "term")
@@ -415,7 +462,7 @@ def test_status_notices_that_the_listed_nodes_are_two_clusters(monkeypatch, read
 
 @pytest.mark.parametrize("ports", [(1, 2), (2, 1)])
 def test_status_finds_the_cluster_through_a_removed_node_beside_an_empty_one(monkeypatch, ports):
-    def ask(named: Any, member: Any, *words: Any) -> str:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
         port = member.port  # 1 is empty, 2 was removed, and 3 leads
         fields = {
             "node_id": port, "node_addr": member, "voters": 3, "term": 1, "leader_addr": "",
