@@ -29,6 +29,7 @@ from pyraft_fast._server.process import service as service_module
 from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._storage import snapshot as snapshot_module
 from pyraft_fast.errors import StorageError, fatal_errors
+from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.node import RaftNode
 from tests import SHIPPED_SIZES
@@ -85,6 +86,11 @@ class SimHost:
     @property
     def data(self) -> dict[str, Any]:
         return self.store.data
+
+    def request_snapshot(self) -> Future:
+        written = Future(("checkpoint",))
+        self.machine.serving.soon(self.service.shard.saving.want, written, None)
+        return written
 
     def log_info(self, msg: str) -> None:
         self.machine.log += f"{msg}\n"
