@@ -143,6 +143,9 @@ def test_the_timeout_closes_a_client_only_if_it_reads_nothing(node: FakeNode) ->
 def test_the_command_raises_its_limit_and_config_shows_the_true_one(tmp_path: Path) -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     with running(tmp_path) as node, node.client() as client:
+        # The node must accept this client before the limit drops. Earlier tests may have left so
+        # many descriptors open that the lower limit leaves no room for it.
+        assert client.ask("PING") == "PONG"
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (512, before[1]))
             assert client.ask("CONFIG GET maxclients") == ["maxclients", str(512 - FILES_KEPT)]
