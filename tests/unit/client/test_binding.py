@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.cluster_ids import new_cluster_id, recovered_cluster_id
+from pyraft_fast._calling import operation
 from pyraft_fast._config.address import Address
 from pyraft_fast._tools.data.query import in_one_cluster
 from pyraft_fast.client import Client, _census
@@ -325,10 +326,16 @@ def test_a_client_stays_with_a_cluster_that_still_serves(member_count: int, clus
 
 
 @both_clients
-def test_a_new_client_does_not_guess_between_two_clusters(way: Any, members: list[Member]) -> None:
+def test_a_new_client_does_not_guess_between_two_clusters(
+    way: Any, members: list[Member], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # With pauses longer than its timeout, the client gives up once it has tried each member. A
+    # short timeout could end during an attempt, and the error would then name only that.
+    monkeypatch.setattr(operation, "PAUSE_SECONDS", 3600)
+    monkeypatch.setattr(operation, "PAUSE_SECONDS_MAX", 3600)
     members[0].belong_to(OTHER)
     with way(listed(members[:2])) as client, pytest.raises(TryAgain, match="of one cluster"):
-        client.command("INCR", "n", timeout=1)
+        client.command("INCR", "n")
     assert not any(member.node.data for member in members)
 
 
