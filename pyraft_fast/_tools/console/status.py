@@ -18,7 +18,7 @@ from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
-from pyraft_fast._tools.data.query import ask, ask_any, read_cluster
+from pyraft_fast._tools.data.query import ANSWER_SECONDS, ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.errors import ClusterDown, Loading, NoAuth, RaftException, WrongPass, printable
 
@@ -142,7 +142,9 @@ def _refreshed(named: ParsedAddresses, member: Address, info: Info) -> Info:
     leader may then list that node as down for another second. We cannot just believe the node,
     because it may hear a leader that does not hear it. So the leader keeps the last word.
     """
-    ready = {address for address in _doubted(info) if _says_ready(named, address)}
+    # Wait only briefly for their answers, since these peers may really be down or frozen.
+    answers = _raft_infos(named, [*_doubted(info)], timeout_seconds=CONNECT_SECONDS)
+    ready = {address for address, own in answers.items() if own.get("raft_ready") == "1"}
     deadline = time.monotonic() + REFRESH_SECONDS_MAX
     with contextlib.suppress(RaftException):  # its earlier answer is then the best that we have
         while ready & _doubted(info) and time.monotonic() < deadline:
@@ -155,15 +157,6 @@ def _doubted(info: Info) -> set[str]:
     """The addresses of the peers that a node lists as down or not ready."""
     peers = (_member(peer, info["raft_leader_id"]) for peer in _listed(info, "raft_peer"))
     return {peer["address"] for peer in peers if peer["state"] != "ready"}
-
-
-def _says_ready(named: ParsedAddresses, address: str) -> bool:
-    """Wait only briefly for the answer, since the node may really be down or frozen."""
-    try:
-        text = ask(named, parse_address(address), "INFO", "raft", timeout_seconds=CONNECT_SECONDS)
-    except RaftException:
-        return False
-    return _parse(text).get("raft_ready") == "1"
 
 
 def _outsiders(
@@ -213,12 +206,15 @@ def _standing(info: Info) -> tuple[bool, bool]:
     return info.get("raft_ready") == "1", bool(info.get("raft_cluster_id", "").strip("0"))
 
 
-def _raft_infos(named: ParsedAddresses, addresses: list[str]) -> dict[str, Info]:
+def _raft_infos(
+    named: ParsedAddresses, addresses: list[str], timeout_seconds: float = ANSWER_SECONDS
+) -> dict[str, Info]:
     """Ask some members at once. The answer of one that is out of our reach is empty."""
 
     def ask_one(address: str) -> Info:
         try:
-            return _parse(ask(named, parse_address(address), "INFO", "raft"))
+            member = parse_address(address)
+            return _parse(ask(named, member, "INFO", "raft", timeout_seconds=timeout_seconds))
         except Loading as error:  # it does not know the users yet
             return Refusal(str(error))
         except (NoAuth, WrongPass) as error:
