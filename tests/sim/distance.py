@@ -70,7 +70,10 @@ class Distance:
             written = send(near[0], "set", f"ballast{number}", "b" * 1500)
             self.world.run(self.world.now + 3, written.done)
         for machine in near:
-            self.world.run(self.world.now + 3, send(machine, "save").done)
+            saved = send(machine, "save")
+            self.world.run(self.world.now + 3, saved.done)
+            is_saved = saved.done() and not isinstance(saved.value, Exception)
+            require(is_saved, "a healthy node saves a snapshot when asked", machine.nid, saved)
 
     def _slow_down(self, far: Machine, near: list[Machine]) -> None:
         network = self.simulation.network
