@@ -1,5 +1,5 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""Makes instances from their fields without running code of their class, and finds shared ones."""
+"""Makes and examines instances without running any code of their class."""
 
 cimport cython
 from cpython.dict cimport PyDict_Next
@@ -9,6 +9,7 @@ from cpython.object cimport (
 )
 from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
+from libc.string cimport memcmp
 
 include "reference_counts.pxi"
 
@@ -32,6 +33,19 @@ cdef extern from *:
     int set_slot(object, object, object) except -1
 
 cdef object allocate = object.__new__
+
+
+cpdef bytes memory_image(value):
+    """An object's own memory, without its reference count and type."""
+    cdef Py_ssize_t size = Py_TYPE(<PyObject*> value).tp_basicsize - sizeof(PyObject)
+    return (<char*> <PyObject*> value + sizeof(PyObject))[:size]
+
+
+cpdef bint has_memory_image(value, bytes image) except -1:
+    """Whether `memory_image` would return `image`."""
+    cdef Py_ssize_t size = Py_TYPE(<PyObject*> value).tp_basicsize - sizeof(PyObject)
+    cdef const char* memory = <char*> <PyObject*> value + sizeof(PyObject)
+    return len(image) == size and memcmp(memory, <const char*> image, size) == 0
 
 
 cpdef list values_in_order(dict given, tuple names):

@@ -30,7 +30,7 @@ def at_import(function: str) -> str:
 
 
 INTERNALS = {
-    # If one of the next four checks fails, the module takes a slower way through the public API.
+    # If one of the next five checks fails, the module takes a slower way through the public API.
     "the layout of dicts": Internal(
         r"->ma_(keys|used|values)",
         at_import("(dict_layout_check|dict_growth_check|check_layout)"),
@@ -55,6 +55,11 @@ INTERNALS = {
         r"\bstruct Layouts\b",
         r"def learn_layouts\(",  # `_commands.state.codes` calls it at import
         {"_snapshot.pyx": "a snapshot's child keeps sharing the data's pages with its parent"},
+    ),
+    "the bytes of a decimal context": Internal(
+        r"import has_memory_image",
+        r"= check_decimal_bytes\(\)",
+        {"machines/_state/call_context.py": "a machine's calls share a context that none changed"},
     ),
     # These have no other way, so a failed check raises ImportError.
     "the fields of lists and bytearrays": Internal(

@@ -2,10 +2,11 @@ cimport cython
 
 from pyraft_fast._commands.machine_call cimport source_of, trace_of
 from pyraft_fast._native._keyspace cimport get_untracked
+from pyraft_fast.machines._state.call_context cimport CallContext
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 from pyraft_fast.machines._values.value_type cimport ValueType
 
-cdef object PROGRAM, MISSING, loop_or_none, set_loop, new_context, setcontext
+cdef object PROGRAM, MISSING, loop_or_none, set_loop
 
 
 cdef class CommandRun:
@@ -34,6 +35,7 @@ cdef class CommandRun:
 
     cdef bint check_version(self, name) except -1
     cdef argument(self, words, Py_ssize_t at)
+    @cython.locals(context=CallContext)
     cdef call(self, words)
     @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
     cpdef _call(self, words)

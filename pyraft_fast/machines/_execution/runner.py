@@ -19,9 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from contextvars import Context
-from decimal import setcontext
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
@@ -45,8 +43,6 @@ from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._tracing import enter_trace
 
 logger = get_logger(__name__)
-
-new_context: Final = Context().copy  # an empty one, in a quarter of the constructor's time
 
 # Parses an argument, given its word and whether a Python caller has sent it.
 ArgumentReader: TypeAlias = Callable[[Any, bool], object]
@@ -179,14 +175,15 @@ class CommandRun:
             self.default_check.refuse(self.name, words, self.transaction.rules)
 
         # `loop` is the event loop that this thread sees now, and `method_loop` is the one that the
-        # method is to see. During a batch, the executor has already moved the thread's loop to
+        # method is to see. During a batch or a run of reads, the thread's loop is already in
         # `running_loop.hidden`. `running_loop.with_loop` would do the same, but more slowly.
         loop = loop_or_none()
         method_loop = (loop or running_loop.hidden.loop) if self._needs_loop else None
+        context = self.transaction.take_context()
         try:
             if method_loop is not loop:
                 set_loop(method_loop)
-            value = new_context().run(self._call_in_context, words)
+            value = context.new().run(self._call_in_context, words)
         except BaseException:
             close_broken_connections()
 
@@ -197,6 +194,7 @@ class CommandRun:
                     self._check_bindings(self.bindings)
             raise
         finally:
+            self.transaction.put_context_back(context)
             if method_loop is not loop:
                 set_loop(loop)
 
@@ -217,7 +215,6 @@ class CommandRun:
 
     def _call(self, words: Words) -> Any:
         """Call the method with its parsed arguments. Up to three need no list, which is faster."""
-        setcontext(self.transaction.copy_decimals())
         traceparent = trace_of(words)
         if traceparent is not None:
             enter_trace(traceparent)

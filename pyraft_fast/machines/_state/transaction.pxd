@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast.machines._state.call_context cimport CallContext
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.rules cimport MachineRules
 from pyraft_fast.machines._state.write_set cimport WriteSet
@@ -32,7 +33,8 @@ cdef class MachineTransaction:
     cdef list fetched
     cdef Purpose decoder_notes
     cdef public object savepoint, pending_exception, migrate_signal
-    cdef readonly object decimals, copy_decimals
+    cdef readonly object decimals
+    cdef CallContext _spare_context
     cdef public object on_timers, cluster
     cdef public object in_direct_read, refuse_nested, unreadable
 
@@ -48,3 +50,6 @@ cdef class MachineTransaction:
     cpdef commit(self)
     @cython.locals(overlay=Overlay)
     cpdef Overlay overlay_of(self, str store_name)
+    @cython.locals(context=CallContext)
+    cdef CallContext take_context(self)
+    cdef put_context_back(self, CallContext context)

@@ -24,6 +24,7 @@ from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.results import StoreChange
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._state.call_context import CallContext
 from pyraft_fast.machines._state.interfaces import ChangeFeed, DefaultRequests, UndoLog
 from pyraft_fast.machines._state.migrate_signals import MetUnknownFields
 from pyraft_fast.machines._state.overlay import Overlay
@@ -152,7 +153,19 @@ class MachineTransaction:
         A command then rounds alike in any thread, and cannot change how the next one rounds.
         """
         self.decimals = decimal.getcontext().copy()
-        self.copy_decimals = self.decimals.copy  # looking it up is a third of a copy's cost
+        self._spare_context: CallContext | None = None
+
+    def take_context(self) -> CallContext:
+        """Return a context for one call, which no other gets before `put_context_back`."""
+        context = self._spare_context
+        self._spare_context = None
+        if context is not None and context.is_unchanged():
+            return context
+        return CallContext(self.decimals)
+
+    def put_context_back(self, context: CallContext) -> None:
+        """Offer a finished call's context to the next one."""
+        self._spare_context = context
 
     # The life of a command
 
