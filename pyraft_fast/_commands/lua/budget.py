@@ -28,33 +28,50 @@ BYTE_STEPS: Final = 4
 BYTE_MEMORY_BYTES: Final = 4  # a text, a changed copy, and as much garbage
 UNWEIGHED_BYTES_MAX: Final = 16 * MIB  # of replies
 
+# The keys that a script has named. The value is true for a collection that has yet to be weighed.
+VisitedKeys = dict[str, bool]
+
 # mypyc looks an imported name up at each use.
 _PACKED: Final[type] = Packed
 _TREE_NODE: Final[type] = TreeNode
 
 
-class VisitedDatabase:
-    """The keys that a script has named in one database."""
-
-    def __init__(self, store: Store, key_count: int) -> None:
-        self.store = store
-        self.unlisted_count = key_count  # the keys that the first KEYS or SCAN adds
-        self.keys: dict[str, bool] = {}  # true for a collection that has yet to be weighed
-
-
 class Budget:
-    """The steps and the memory that one run of a script gets on top of the base."""
+    """The steps and the memory that a script gets on top of the base, from `begin` to `end`."""
 
-    def __init__(self, store: Store, base_steps: int) -> None:
+    def __init__(self, store: Store) -> None:
+        # These describe the current database.
+        self._store = store
+        self._keys: VisitedKeys = {}
+        self._unlisted_count = 0  # the keys that the first KEYS or SCAN adds
+        # The same for those that the script has left.
+        self._left: dict[Store, tuple[VisitedKeys, int]] = {}
+        self._moved: set[str] = set()  # names that the script may have filled in any database
+
         self.steps = 0
         self.memory_bytes = 0
-        self._current = VisitedDatabase(store, len(store.data))
-        self._visited = [self._current]
-        self._moved: dict[str, bool] = {}  # names that the script may have filled in any database
+        self._is_weighing = False
+        self._unweighed_bytes_left = 0
+        self._added_bytes = 0  # what writes were given before the weighing, less what they returned
+
+    def begin(self, store: Store, base_steps: int) -> None:
+        """Start with nothing on top of the base."""
+        self._store = store
+        self._unlisted_count = len(store.data)
+        self.steps = 0
+        self.memory_bytes = 0
         self._is_weighing = False
         # Work on the bytes that arrive before the weighing may take half of the base.
         self._unweighed_bytes_left = min(UNWEIGHED_BYTES_MAX, base_steps // (2 * BYTE_STEPS))
-        self._added_bytes = 0  # what writes were given until then, less what they returned
+        self._added_bytes = 0
+
+    def end(self) -> None:
+        """Forget the script's keys."""
+        self._keys.clear()
+        if self._left:
+            self._left.clear()
+        if len(self._moved) > 0:
+            self._moved.clear()
 
     def add(self, element_count: int, size_bytes: int) -> None:
         """Allow for work on this much data."""
@@ -63,7 +80,7 @@ class Budget:
 
     def visit(self, key: str, may_create: bool) -> None:
         """Count a key that a command is about to use, unless it has been counted."""
-        store, keys = self._current.store, self._current.keys
+        store, keys = self._store, self._keys
         if key in keys:
             return
         value = store.get_raw(key)  # it may have expired, but then all nodes still have it
@@ -87,31 +104,37 @@ class Budget:
 
     def list_keys(self) -> None:
         """Count the names in the database, for KEYS or SCAN."""
-        self.add(self._current.unlisted_count, 0)
-        self._current.unlisted_count = 0
+        self.add(self._unlisted_count, 0)
+        self._unlisted_count = 0
 
     def select(self, store: Store) -> None:
         """Go on in another database."""
-        for database in self._visited:
-            if database.store is store:
-                self._current = database
-                return
-        self._current = VisitedDatabase(store, max(0, len(store.data) - len(self._moved)))
-        self._visited.append(self._current)
+        self._left[self._store] = self._keys, self._unlisted_count
+        self._store = store
+        if store in self._left:
+            self._keys, self._unlisted_count = self._left.pop(store)
+        else:
+            self._keys = {}
+            self._unlisted_count = max(0, len(store.data) - len(self._moved))
+
+    def _visited(self) -> list[tuple[Store, VisitedKeys]]:
+        """The keys that the script has named, in each database."""
+        left = [(store, keys) for store, (keys, _) in self._left.items()]
+        return [(self._store, self._keys), *left]
 
     def follow(self, name: str, words: list[str]) -> None:
         """Keep track of data that a command has put under another name or into another database."""
         if name == "swapdb":
             self._start_weighing()
-            for database in self._visited:
-                self._moved.update(database.keys)
-                database.keys.clear()
+            for _, keys in self._visited():
+                self._moved.update(keys)
+                keys.clear()
         elif name == "move":
-            self._moved[words[1]] = False
+            self._moved.add(words[1])
         elif name == "copy":
-            self._moved[words[2]] = False
-        elif self._current.keys.get(words[1]):
-            self._current.keys[words[2]] = True
+            self._moved.add(words[2])
+        elif self._keys.get(words[1]):
+            self._keys[words[2]] = True
 
     def note_write(self, words: list[Any]) -> None:
         """Note the bytes that a write may have added, which the weighing has to leave out."""
@@ -135,8 +158,8 @@ class Budget:
             return
         self._is_weighing = True
         size_bytes = 0
-        for database in self._visited:
-            for key, is_unweighed in database.keys.items():
+        for store, keys in self._visited():
+            for key, is_unweighed in keys.items():
                 if is_unweighed:
-                    size_bytes += weigh(database.store.peek(key))
+                    size_bytes += weigh(store.peek(key))
         self.add(0, max(0, size_bytes - self._added_bytes))

@@ -17,7 +17,7 @@ from pyraft_fast._commands.state.script_limits import (
     base_steps,
     extra_steps_at_stop,
 )
-from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._raw_text import RawText, ValueFilter
 from pyraft_fast._native._resp import encode_within
@@ -26,6 +26,8 @@ from pyraft_fast.errors import RaftException
 GRANT_STEPS_MIN: Final = 50_000  # smaller amounts add up first, which spares short scripts the call
 NEAR_PLACES: Final = 100  # from an end of a list
 NEAR_STEPS: Final = 300  # to remove an element there
+
+_RAW_TEXT: Final[type] = RawText  # mypyc looks an imported name up at each use
 
 
 def _values_of(name: str) -> object:
@@ -37,25 +39,47 @@ _VALUE_FILTER: Final = ValueFilter(_values_of)
 
 
 class BudgetedRun(ScriptRun):
-    """Shows each command to the budget, and raises the interpreter's limits to match it."""
+    """Shows each command to the budget, and raises the interpreter's limits to match it.
 
-    def __init__(
-        self, context: Context, may_write: bool, user: User | None, name: str, words: Words
+    Creating this object costs a tenth of a short script. So one serves all scripts of a database,
+    each from `begin` to `end`.
+    """
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context, False, None)
+        self._budget = Budget(self._store)
+
+    def begin(
+        self,
+        context: Context,
+        store: Store,
+        may_write: bool,
+        user: User | None,
+        name: str,
+        words: Words,
     ) -> None:
-        super().__init__(context, may_write, user)
-        if self._store.has_database(SHARED_SETTINGS):
-            self.steps_max = base_steps(self._store.databases) or self.steps_max
+        """Prepare for a script that starts in `store`, with nothing left of the previous one."""
+        self._reset_journal(store.level)
+        self._reset_run(context, store, may_write, user)
+        if store.has_database(SHARED_SETTINGS):
+            self.steps_max = base_steps(store.databases) or self.steps_max
         self.extra_steps = 0
         self._name = name
         self._base_memory_bytes = self.memory_bytes_max
         self._reply_bytes_max: int = REPLY_BYTES_MAX
         self._next_grant_steps = GRANT_STEPS_MIN
         self._is_write = False  # the current command
-        self._budget = Budget(self._store, self.steps_max)
+
+        self._budget.begin(store, self.steps_max)
         for place in range(3, len(words)):
             word = words[place]
-            is_text = type(word) is str or type(word) is RawText
+            is_text = type(word) is str or type(word) is _RAW_TEXT
             self._budget.add(1, weigh(word if is_text else str(word)))
+
+    def end(self) -> None:
+        """See `ScriptRun`."""
+        super().end()
+        self._budget.end()
 
     def filter_values(self, words: list[Any]) -> None:
         """See `ReplyJournal`."""

@@ -223,6 +223,9 @@ class ReplyJournal:
     """Supplies a running script with its commands' replies and with random numbers."""
 
     def __init__(self, level: int) -> None:
+        self._reset_journal(level)
+
+    def _reset_journal(self, level: int) -> None:
         self.level = level
         self.lines_logged = 0
         self.is_runaway = False  # the script was stopped at the step limit
@@ -285,7 +288,7 @@ class LuaEngine:
     """Lends each run an interpreter, since a process may have nodes in several threads."""
 
     def __init__(self) -> None:
-        self._idle: set[Interpreter] = set()
+        self._idle: list[Interpreter] = []
 
     def _create(self) -> Interpreter:
         return Interpreter(SCRIPT_MEMORY_BYTES_MAX)
@@ -293,7 +296,7 @@ class LuaEngine:
     def _take(self) -> Interpreter:
         try:
             return self._idle.pop()
-        except KeyError:
+        except IndexError:
             return self._create()
 
     def _give_up(self, memory_bytes_max: int = 0) -> CommandError:
@@ -308,7 +311,7 @@ class LuaEngine:
         except NoRoom:
             raise self._give_up() from None
         finally:
-            self._idle.add(interpreter)
+            self._idle.append(interpreter)
 
     def run(
         self,
@@ -331,4 +334,4 @@ class LuaEngine:
             journal.is_too_large = True
             raise self._give_up(journal.memory_bytes_max) from None
         finally:
-            self._idle.add(interpreter)
+            self._idle.append(interpreter)

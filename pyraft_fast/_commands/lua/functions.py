@@ -89,7 +89,9 @@ def _functions_of(context: Context, library: Library) -> tuple[Function, ...]:
     """Return the functions that a library registers."""
     words = ["function", "", "0"]
     try:
-        found: Any = run(context, library.script_name, library.code, 0, words, False, None, "")
+        found: Any = run(
+            context, context.store, library.script_name, library.code, 0, words, False, None, ""
+        )
     except CompileError:
         raise
     except RaftException as error:
@@ -235,7 +237,9 @@ def _call(context: Context, words: Words, user: User | None, only_reads: bool) -
         raise CommandError("Can not execute a script with write flag using *_ro command.")
     allows_oom = "allow-oom" in function.flags
     name, code = library.script_name, library.code
-    return run(context, name, code, count, words, may_write, user, function.name, allows_oom)
+    return run(
+        context, context.store, name, code, count, words, may_write, user, function.name, allows_oom
+    )
 
 
 @COMMANDS.write(

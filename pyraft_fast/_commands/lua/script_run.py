@@ -22,7 +22,7 @@ from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memo
 from pyraft_fast._commands.spec import READ, CommandSpec, level_of
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.selection import run_in_other_database, select
-from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, ONE_KEY, Keys
 from pyraft_fast._commands.words import (
     Handler,
@@ -43,15 +43,23 @@ class ScriptRun(ReplyJournal):
     """Runs the commands of one script, for `redis.call`."""
 
     def __init__(self, context: Context, may_write: bool, user: User | None) -> None:
-        self._store = store = context.store
+        store = context.store
         super().__init__(store.level)
+        self._gate: Any = context.command_gate
+        self._admit_at_gate: Any = self._gate.admit
+        self._reset_run(context, store, may_write, user)
+
+    def _reset_run(
+        self, context: Context, store: Store, may_write: bool, user: User | None
+    ) -> None:
+        """Set all that belongs to one script, or that may have changed since the previous one."""
+        self._store = store
         self._own = self._context = context  # SELECT changes `_context`
         self._may_write = may_write
         self.is_logged = may_write  # its outcome is compared, and it can be suspended
         self.is_out_of_memory = False  # its node is full, and it has not written yet
         self.has_written = False
         self._user = user  # None if unrestricted
-        self._gate: Any = context.command_gate
         self._caller: Any = _WRITER if may_write else _READER
         if user is not None:
             self._caller = ScriptCaller(may_write, (store.databases.users, user, self.level))
@@ -59,8 +67,10 @@ class ScriptRun(ReplyJournal):
         if self._has_subscribers:
             self._has_subscribers = store.changes.has_subscribers
         self._tracks_uses: bool = store.changes.tracks_uses
-        router: Any = self._gate.router  # a `_server.sharding.router.Router`, or None
-        self._is_moving: bool = router is not None and router.touched is not None
+        self._is_moving = False
+        if may_write:
+            router: Any = self._gate.router  # a `_server.sharding.router.Router`, or None
+            self._is_moving = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] | None = None  # by database, from the first scan
 
     def _is_too_new(self, name: str) -> bool:
@@ -90,7 +100,7 @@ class ScriptRun(ReplyJournal):
     def _check_permission(self, command: ScriptCommand, words: list[str]) -> None:
         # Without a user's rules, only a write can be denied.
         caller = self._caller if command.is_write or self._user is not None else _WRITER
-        verdict = self._gate.admit(caller, command.signature, words)
+        verdict = self._admit_at_gate(caller, command.signature, words)
         if verdict is not None:
             raise verdict
 
@@ -169,7 +179,7 @@ class ScriptRun(ReplyJournal):
         return may_call(self._user, words)
 
     def end(self) -> None:
-        """Release the cursors. Older interpreters hold on to this run until the next script."""
+        """Release what may be large, since this object stays until the next script."""
         self._scans = None
 
     def draw(self) -> int:

@@ -109,16 +109,26 @@ def _flags_of(script: str) -> Collection[str]:
 
 
 def _run(
-    context: Context, sha: str, script: str, words: Words, user: User | None, may_write: bool
+    context: Context,
+    store: Store,
+    sha: str,
+    script: str,
+    words: Words,
+    user: User | None,
+    may_write: bool,
 ) -> object:
     count = integer(words[2])
-    flags = _flags_of(script)
-    may_write = may_write and "no-writes" not in flags
-    return run(context, sha, script, count, words, may_write, user, None, "allow-oom" in flags)
+    allows_oom = False
+    if script.startswith("#!"):
+        flags = _flags_of(script)
+        may_write = may_write and "no-writes" not in flags
+        allows_oom = "allow-oom" in flags
+    return run(context, store, sha, script, count, words, may_write, user, None, allows_oom)
 
 
 def run(
     context: Context,
+    store: Store,
     sha: str,
     text: str,
     count: int,
@@ -130,17 +140,18 @@ def run(
 ) -> object:
     """Run a script or library function. `count` is the command's number of keys.
 
-    Its calls are checked against the rules of `user`, if there is one (`acl.run_as`).
+    `store` is that of the context, which is slow to look up. The script's calls are checked against
+    the rules of `user`, if there is one (`acl.run_as`).
     """
     if count > len(words) - 3:
         raise CommandError("Number of keys can't be greater than number of args")
     if count < 0:
         raise CommandError("Number of keys can't be negative")
-    store = context.store
-    subject = f"function {function} of {sha}" if function else f"script {sha}"
+    subject = f"function {function} of {sha}" if function else "script " + sha
     caller: ScriptRun
     if store.level >= SCRIPT_BUDGETS:
-        caller = BudgetedRun(context, may_write, user, subject, words)
+        caller = _script_run(context, store)
+        caller.begin(context, store, may_write, user, subject, words)
     elif store.level >= ISOLATED_SCRIPTS:
         caller = ScriptRun(context, may_write, user)
     else:
@@ -162,9 +173,17 @@ def run(
             store.scripts.record_runaway(function or sha, _index_of(store))
         if caller.is_runaway or caller.is_too_large:
             _report_stop(store, subject, caller)
-    if isinstance(reply, _RAFT_EXCEPTION):
+    if type(reply) is not int and type(reply) is not str and isinstance(reply, _RAFT_EXCEPTION):
         raise reply  # so that INFO counts it
     return reply
+
+
+def _script_run(context: Context, store: Store) -> BudgetedRun:
+    """The database's object for running scripts. They hold the data lock, and cannot nest."""
+    if store.script_run is None:
+        store.script_run = BudgetedRun(context)
+    kept: BudgetedRun = store.script_run
+    return kept
 
 
 def _report_stop(store: Store, subject: str, caller: ScriptRun) -> None:
@@ -230,7 +249,7 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     store = context.store
     if sha not in store.scripts:
         _load(store, sha, script)
-    return _run(context, sha, script, words, user, may_write=True)
+    return _run(context, store, sha, script, words, user, may_write=True)
 
 
 @COMMANDS.read(
@@ -242,15 +261,15 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> object:
 )
 def do_eval_ro(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
-    return _run(context, _sha_for_eval(script), script, words, user, may_write=False)
+    return _run(context, context.store, _sha_for_eval(script), script, words, user, may_write=False)
 
 
-def _found(context: Context, words: Words) -> tuple[str, str]:
+def _found(store: Store, words: Words) -> tuple[str, str]:
     sha = str(words[1])
-    script = context.store.scripts.get(sha)
+    script = store.scripts.get(sha)
     if script is None:
         sha = sha.lower()
-        script = context.store.scripts.get(sha)
+        script = store.scripts.get(sha)
     if script is None:
         raise NoScript("No matching script. Please use EVAL.")
     return sha, script
@@ -267,8 +286,9 @@ def _found(context: Context, words: Words) -> tuple[str, str]:
     values=arguments_of,
 )
 def do_evalsha(context: Context, words: Words, user: User | None = None) -> object:
-    sha, script = _found(context, words)
-    return _run(context, sha, script, words, user, may_write=True)
+    store = context.store
+    sha, script = _found(store, words)
+    return _run(context, store, sha, script, words, user, may_write=True)
 
 
 @COMMANDS.read(
@@ -279,8 +299,9 @@ def do_evalsha(context: Context, words: Words, user: User | None = None) -> obje
     values=arguments_of,
 )
 def do_evalsha_ro(context: Context, words: Words, user: User | None = None) -> object:
-    sha, script = _found(context, words)
-    return _run(context, sha, script, words, user, may_write=False)
+    store = context.store
+    sha, script = _found(store, words)
+    return _run(context, store, sha, script, words, user, may_write=False)
 
 
 SUBCOMMANDS: Final = (

@@ -23,6 +23,8 @@ def sha_of(script: str) -> str:
 class ScriptCache(OrderedDict[str, str]):
     """Scripts by SHA-1, oldest first. Remove them with `trim` or `clear`, which update `chars`."""
 
+    __slots__ = ("chars", "full_index", "runaway_index", "runaways")  # every script reads some
+
     def __init__(self) -> None:
         super().__init__()
         self.chars = 0

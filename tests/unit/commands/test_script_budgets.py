@@ -179,3 +179,30 @@ def test_the_record_of_stops_is_bounded(node) -> None:
 
 def test_the_base_cannot_be_set_during_an_upgrade() -> None:
     assert "needs level 8" in str(at_level(7).ask("config", "set", "raft-script-steps", "200000"))
+
+
+@pytest.mark.parametrize(
+    "earlier",
+    [
+        "call('lrange', 'ids', 0, -1)",
+        "call('keys', '*') call('select', 1)",
+        "call('select', 1) call('get', 'ids') call('select', 0) call('copy', 'ids', 'copy')",
+        "math.randomseed(7) call('lrange', 'ids', 0, -1) call('nosuch')",
+        "call('lrange', 'ids', 0, -1)" + SPIN,
+    ],
+)
+def test_a_script_inherits_nothing_from_the_previous_one(earlier) -> None:
+    def probe(is_first: bool) -> list[object]:
+        node = at_level(8)
+        node.ask("rpush", "ids", *IDS)
+        if is_first:
+            node.ask("del", "none")  # so that the probes get the same seeds
+        else:
+            run(node, earlier)
+        node.ask("del", "copy")
+        return [
+            run(node, "return {call('llen', 'ids'), math.random(1000000)}"),
+            steps_of(node, "call('exists', 'ids', 'copy') call('keys', '*')" + SPIN),
+        ]
+
+    assert probe(is_first=False) == probe(is_first=True)
