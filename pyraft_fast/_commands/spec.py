@@ -136,12 +136,16 @@ class CommandSpec:
     idle: Handler | None = None  # answers calls that change nothing; see `idle`
     idle_if: Callable[[Words], bool] | None = None  # which calls may be no-ops, if not all
     idle_least: int = 0  # calls with fewer words never are; cheaper to test than `idle_if`
+    # It changes nothing if its first key is absent, so its own handler answers such calls.
+    needs_key: bool = False
     weigh: Callable[[Any, Words], int] | None = None  # estimates the reply's size; see `reply_size`
     weigh_least: int = 2  # calls with fewer words are not estimated
     may_wait: bool = False  # it may answer with `Wait`; see `blocking`
     waits_if: Callable[[Words], bool] | None = None  # which calls may, if not all
     give_back: GiveBack | None = None  # undoes the command if its caller has disconnected
     is_long: Callable[[Any, Words], bool] | None = None  # which reads to run in steps
+    # Which calls of a read are sure to be quick, if it is not `fast`; see `data.quick_reads`.
+    quick_if: Callable[[Any, Words], bool] | None = None
     events: Any = None  # its `notifications.events.Rule`
     is_use: bool = True  # eviction counts it as a use of its keys
 
@@ -445,6 +449,13 @@ def _parsed(syntax: str, summary: str, fields: dict[str, Any], parent: str = "")
     )
 
 
+def _answer_if_absent(handler: Handler, idle: Handler | None, context: Any, words: Words) -> object:
+    """The `idle` function of a command that `needs_key`. `idle` is for keys that exist."""
+    if context.store.is_absent(words[1]):
+        return handler(context, words)
+    return NotImplemented if idle is None else idle(context, words)
+
+
 class Commands(dict[str, CommandSpec]):
     """The commands of one module, by name. COMMAND lists them under `group`."""
 
@@ -483,6 +494,8 @@ class Commands(dict[str, CommandSpec]):
 
         def add(handler: HandlerT) -> HandlerT:
             spec = _parsed(syntax, summary, {"function": handler, **fields})
+            if spec.needs_key:
+                spec = replace(spec, idle=partial(_answer_if_absent, handler, spec.idle))
             self[spec.name] = SPECS[spec.name] = _DECLARED[handler] = spec
             if spec.group in _RAW_GROUPS:
                 wrapper = update_wrapper(TextReplies(handler), handler, updated=())

@@ -78,7 +78,7 @@ def is_int64(value: int) -> bool:
     return -SURE < value < SURE or INT64_MIN <= value <= INT64_MAX
 
 
-def _natural(word: str) -> int:
+def natural(word: str) -> int:
     """The value of up to 18 digits without a leading zero, or -1 for any other word.
 
     Compiled, this loop is several times as fast as `int`.
@@ -105,7 +105,7 @@ def integer(word: object, error: str = NOT_INTEGER) -> int:
     else:
         if type(word) is not str or len(word) > INTEGER_CHARS_MAX:
             raise CommandError(error)
-        value = _natural(word)
+        value = natural(word)
         if value >= 0:
             return value
         if word == "-1":  # the end of most ranges
@@ -152,8 +152,9 @@ def number(word: object, error: str = NOT_FLOAT) -> float:
 
     Raises CommandError with the text `error`.
     """
-    if type(word) is str and word.isdecimal() and word.isascii() and len(word) < 16:
-        return float(int(word))  # the common case, quickly
+    whole = natural(word) if type(word) is str else -1
+    if whole >= 0:
+        return float(whole)  # the common case, quickly
     if type(word) is float or type(word) is int:
         value = float(word)
     elif type(word) is not str or not word.isascii() or len(word) > FLOAT_CHARS_MAX:

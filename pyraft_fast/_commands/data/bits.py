@@ -51,10 +51,21 @@ def _bit_offset(word: Any, width: int = 0) -> int:
     return offset
 
 
+def _has_bit(context: Context, words: Words) -> object:
+    """Answer a SETBIT whose bit has that value already, as most of a Bloom filter's have."""
+    store, key = context.store, words[1]
+    bit = integer(words[3], _NOT_BIT)
+    # Otherwise the write would lengthen the value, or turn a text into bytes.
+    if store.kind(key) is bytes and _bit_offset(words[2]) >> 3 < find_string(store, key).size:
+        return bit if do_getbit(context, words) == bit else NotImplemented
+    return NotImplemented
+
+
 @COMMANDS.write(
     "SETBIT key offset value",
     "2.2.0",
     "Sets a bit and returns the old one.",
+    idle=_has_bit,
     level=2,
     access="RW",
     pads=True,
@@ -79,7 +90,8 @@ def do_setbit(context: Context, words: Words) -> int:
 
 
 def _byte_at(store: Store, key: Key, place: int) -> int:
-    return int.from_bytes(find_string(store, key).part(place, place + 1), "big")
+    part = find_string(store, key).part(place, place + 1)
+    return part[0] if part else 0
 
 
 @COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.", fast=True)

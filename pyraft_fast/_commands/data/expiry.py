@@ -7,6 +7,7 @@ deadline that is not in the future removes the key immediately, on every node.
 from __future__ import annotations
 
 from collections.abc import Hashable
+from functools import partial
 from typing import Final
 
 from pyraft_fast._commands import effects
@@ -60,15 +61,13 @@ def _expire(context: Context, words: Words, unit: str, name: str) -> int:
     key = words[1]
     conditions = _conditions(words) if len(words) > 3 else None
     deadline = _absolute(store, integer(words[2]), unit, name)
-    if conditions and not _allow(conditions, store, key, deadline):
+    if conditions and not (store.has_for_write(key) and _allow(conditions, store, key, deadline)):
         return 0
     return int(store.expire(key, deadline))
 
 
 def _allow(conditions: set[str], store: Store, key: str, deadline: int) -> bool:
-    """Whether the key exists and the conditions allow it to get this deadline."""
-    if not store.has_for_write(key):
-        return False
+    """Whether the conditions allow an existing key to get this deadline."""
     current = store.deadlines.get(key)
     if current is None:
         return "XX" not in conditions and "GT" not in conditions
@@ -94,10 +93,21 @@ def _conditions(words: Words) -> set[str]:
     return conditions
 
 
+def _refused_by_conditions(unit: str, context: Context, words: Words) -> object:
+    """Answer 0 if NX, XX, GT or LT leave a key's deadline as it is."""
+    store, key = context.store, words[1]
+    if len(words) == 3 or not store.has(key):
+        return NotImplemented
+    deadline = _absolute(store, integer(words[2]), unit, "")
+    return NotImplemented if _allow(_conditions(words), store, key, deadline) else 0
+
+
 @COMMANDS.write(
     "EXPIRE key seconds [NX|XX|GT|LT]",
     "1.0.0",
     "Sets a key's time to live in seconds.",
+    needs_key=True,
+    idle=partial(_refused_by_conditions, "EX"),
     grows=False,
     fast=True,
     effects=effects.deadline_only,
@@ -111,6 +121,8 @@ def do_expire(context: Context, words: Words) -> int:
     "PEXPIRE key milliseconds [NX|XX|GT|LT]",
     "2.6.0",
     "Sets a key's time to live in milliseconds.",
+    needs_key=True,
+    idle=partial(_refused_by_conditions, "PX"),
     grows=False,
     fast=True,
     effects=effects.deadline_only,
@@ -124,6 +136,8 @@ def do_pexpire(context: Context, words: Words) -> int:
     "EXPIREAT key unix-time [NX|XX|GT|LT]",
     "1.2.0",
     "Sets a key's expiry time.",
+    needs_key=True,
+    idle=partial(_refused_by_conditions, "EXAT"),
     grows=False,
     fast=True,
     effects=effects.deadline_only,
@@ -137,6 +151,8 @@ def do_expireat(context: Context, words: Words) -> int:
     "PEXPIREAT key ms-time [NX|XX|GT|LT]",
     "2.6.0",
     "Sets a key's expiry time.",
+    needs_key=True,
+    idle=partial(_refused_by_conditions, "PXAT"),
     grows=False,
     fast=True,
     effects=effects.deadline_only,
@@ -148,11 +164,11 @@ def do_pexpireat(context: Context, words: Words) -> int:
 
 def _end_ms(store: Store, key: Hashable, as_date: bool) -> int:
     """The time left or the date of a key's deadline; -1 if it has none, and -2 if it is missing."""
-    if not store.has(key):
-        return -2
     deadline = store.deadlines.get(key)
     if deadline is None:
-        return -1
+        return -1 if store.has_value(key) else -2
+    if store.is_due(deadline) or not store.has_value(key):
+        return -2
     return store.date_ms(deadline) if as_date else store.left_ms(deadline)
 
 
@@ -190,10 +206,15 @@ def do_pexpiretime(context: Context, words: Words) -> int:
     return _end_ms(context.store, words[1], as_date=True)
 
 
+def _has_no_deadline(context: Context, words: Words) -> object:
+    return NotImplemented if words[1] in context.store.deadlines else 0
+
+
 @COMMANDS.write(
     "PERSIST key",
     "2.2.0",
     "Removes a key's expiry time.",
+    idle=_has_no_deadline,
     grows=False,
     fast=True,
     effects=effects.deadline_only,

@@ -23,7 +23,7 @@ from pyraft_fast._commands.data.geohash import (
     letters,
     ranges,
 )
-from pyraft_fast._commands.data.zsets import do_zadd, zset
+from pyraft_fast._commands.data.zsets import do_zadd, keeps_all_scores, zset
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.state.store import Context, Store
@@ -108,11 +108,16 @@ def _show_place(place: tuple[float, float]) -> list[Digits]:
     "GEOADD key [NX|XX] [CH] longitude latitude member ...",
     "3.2.0",
     "Adds locations.",
+    idle=lambda context, words: keeps_all_scores(context, _as_zadd(words)),
     level=2,
     repeatable=True,
     events=events.added_scores,
 )
 def do_geoadd(context: Context, words: Words) -> int | float | None:
+    return do_zadd(context, _as_zadd(words))
+
+
+def _as_zadd(words: Words) -> Words:
     at = 2
     while at < len(words) and option(words[at]) in ("NX", "XX", "CH"):
         at += 1
@@ -122,7 +127,7 @@ def do_geoadd(context: Context, words: Words) -> int | float | None:
     pairs: list[Any] = []
     for place in range(at, len(words), 3):
         pairs += (float(encode(*_point(words[place : place + 2]))), words[place + 2])
-    return do_zadd(context, ["zadd", words[1], *words[2:at], *pairs])
+    return ["zadd", words[1], *words[2:at], *pairs]
 
 
 @COMMANDS.read("GEOPOS key [member ...]", "3.2.0", "Returns longitudes and latitudes.")

@@ -217,7 +217,7 @@ def _set_lifetimes(store: Store, words: Words, unit: str) -> list[int]:
 
 
 _EXPIRING: Final[dict[str, Any]] = {
-    "level": 4, "grows": False, "fast": True, "argument_steps": 50,
+    "level": 4, "grows": False, "fast": True, "argument_steps": 50, "needs_key": True,
     "events": events.Rule(_on_expire),
 }  # fmt: skip
 
@@ -266,6 +266,7 @@ def do_hpexpireat(context: Context, words: Words) -> list[int]:
     f"HPERSIST key {FIELDS}",
     "7.4.0",
     "Removes the expiry time of fields.",
+    needs_key=True,
     level=4,
     grows=False,
     fast=True,
@@ -337,6 +338,7 @@ def _estimate(context: Context, words: Words) -> int:
     f"HGETDEL key {FIELDS}",
     "8.0.0",
     "Returns fields and removes them.",
+    needs_key=True,
     level=4,
     grows=False,
     access="RW",
@@ -357,6 +359,7 @@ def do_hgetdel(context: Context, words: Words) -> list[object]:
     f"HGETEX key {TIMES} [PERSIST] {FIELDS}",
     "8.0.0",
     "Returns fields and sets their expiry time.",
+    needs_key=True,
     level=4,
     grows=False,
     access="RW",

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast._commands.data import costs, longdouble
+from pyraft_fast._commands.data import costs, longdouble, quick_reads
 from pyraft_fast._commands.data.picks import pick_key, pick_keys
 from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
@@ -177,7 +177,9 @@ def do_hmget(context: Context, words: Words) -> list[object]:
     return [fields.get(words[at]) for at in range(2, len(words))]
 
 
-@COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
+@COMMANDS.read(
+    "HGETALL key", "2.0.0", "Returns all fields and values.", quick_if=quick_reads.is_small
+)
 def do_hgetall(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
     if not isinstance(fields, dict):
@@ -189,12 +191,12 @@ def do_hgetall(context: Context, words: Words) -> list[object]:
     return reply
 
 
-@COMMANDS.read("HKEYS key", "2.0.0", "Returns all fields of a hash.")
+@COMMANDS.read("HKEYS key", "2.0.0", "Returns all fields of a hash.", quick_if=quick_reads.is_small)
 def do_hkeys(context: Context, words: Words) -> list[object]:
     return list(_visible(context.store, words))
 
 
-@COMMANDS.read("HVALS key", "2.0.0", "Returns all values of a hash.")
+@COMMANDS.read("HVALS key", "2.0.0", "Returns all values of a hash.", quick_if=quick_reads.is_small)
 def do_hvals(context: Context, words: Words) -> list[object]:
     return list(_visible(context.store, words).values())
 

@@ -45,6 +45,9 @@ _TYPE_NAMES: Final[dict[type, str]] = {
     str: "string", bytes: "string", int: "string", float: "string", RedisList: "list", list: "list",
     TreeNode: "tree", dict: "hash", RedisSet: "set", SortedSet: "zset", Stream: "stream",
 }  # fmt: skip
+_TYPE_REPLIES: Final[dict[type | None, Status]] = {
+    kind: Status(name) for kind, name in _TYPE_NAMES.items()
+}
 
 
 def type_name(value: object) -> str:
@@ -101,15 +104,19 @@ def do_del(context: Context, words: Words) -> int:
 )
 def do_exists(context: Context, words: Words) -> int:
     store = context.store
-    return sum(store.has(key) for key in words[1:])
+    count = 0
+    for at in range(1, len(words)):
+        if store.has(words[at]):
+            count += 1
+    return count
 
 
 @COMMANDS.read(
     "TYPE key", "1.0.0", "Returns the type of a key.", access="", fast=True, is_use=False
 )
 def do_type(context: Context, words: Words) -> Status:
-    store = context.store
-    return Status(_name_of(store.kind(words[1])))
+    kind = context.store.kind(words[1])
+    return _TYPE_REPLIES.get(kind) or Status(_name_of(kind))
 
 
 @COMMANDS.read(

@@ -19,8 +19,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands import effects
-from pyraft_fast._commands.data import costs
-from pyraft_fast._commands.noop import missing, nothing
+from pyraft_fast._commands.data import costs, quick_reads
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved
 from pyraft_fast._commands.spec import LINEAR, Commands
@@ -50,11 +49,15 @@ _pop = deque.pop
 # mypyc looks an imported name up at each use.
 _REDIS_LIST: Final[type] = RedisList
 _LONG_LIST: Final[type] = LongList
+_PACKED_LIST: Final[type] = PackedList
 
 
 def _list(value: Any) -> Any:
     """`value` as a list, or None. Raises WrongType."""
-    if value is None or type(value) is PackedList or isinstance(value, (RedisList, list)):
+    kind = type(value)
+    if value is None or kind is _PACKED_LIST or kind is _REDIS_LIST or kind is _LONG_LIST:
+        return value
+    if isinstance(value, (RedisList, list)):
         return value
     raise WrongType
 
@@ -171,6 +174,7 @@ def do_rpush(context: Context, words: Words) -> int:
     "LPUSHX key element ...",
     "2.2.0",
     "Prepends to a list if it exists.",
+    needs_key=True,
     fast=True,
     key_flags="RW insert",
     repeatable=True,
@@ -185,6 +189,7 @@ def do_lpushx(context: Context, words: Words) -> int:
     "RPUSHX key element ...",
     "2.2.0",
     "Appends to a list if it exists.",
+    needs_key=True,
     fast=True,
     key_flags="RW insert",
     repeatable=True,
@@ -200,7 +205,7 @@ def do_rpushx(context: Context, words: Words) -> int:
     "1.0.0",
     "Removes elements from the front.",
     most=2,
-    idle=missing(nothing),
+    needs_key=True,
     weigh=of_first,
     grows=False,
     access="RW",
@@ -228,7 +233,7 @@ def do_lpop(context: Context, words: Words) -> object:
     "1.0.0",
     "Removes elements from the end.",
     most=2,
-    idle=missing(nothing),
+    needs_key=True,
     weigh=of_last,
     grows=False,
     access="RW",
@@ -276,7 +281,12 @@ def clip(start: int, end: int, size: int) -> tuple[int, int]:
     return start, end if end < size else size
 
 
-@COMMANDS.read("LRANGE key start stop", "1.0.0", "Returns a range of a list.")
+@COMMANDS.read(
+    "LRANGE key start stop",
+    "1.0.0",
+    "Returns a range of a list.",
+    quick_if=quick_reads.has_few_ranks,
+)
 def do_lrange(context: Context, words: Words) -> list[object]:
     start, end = integer(words[2]), integer(words[3])
     value = context.store.peek(words[1])
@@ -288,15 +298,20 @@ def do_lrange(context: Context, words: Words) -> list[object]:
     return value[start:stop] if type(value) is list else value.between(start, stop)
 
 
-@COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its index.", complexity=LINEAR)
+@COMMANDS.read(
+    "LINDEX key index",
+    "1.0.0",
+    "Returns an element by its index.",
+    quick_if=quick_reads.always,
+    complexity=LINEAR,
+)
 def do_lindex(context: Context, words: Words) -> object:
     value = _list(context.store.peek(words[1]))
     if value is None:
         return None
     index = integer(words[2])
-    if not -len(value) <= index < len(value):
-        return None
-    return value[index]
+    size = len(value)
+    return value[index] if -size <= index < size else None
 
 
 @COMMANDS.read("LLEN key", "1.0.0", "Counts the elements of a list.", access="", fast=True)
@@ -351,6 +366,7 @@ def _bytes_of(element: Any) -> bytes | None:
     "LREM key count element",
     "1.0.0",
     "Removes matching elements.",
+    needs_key=True,
     grows=False,
     key_flags="RW delete",
     complexity=LINEAR,
@@ -394,6 +410,7 @@ def _replace(store: Store, key: Key, value: Any, items: list[Any]) -> None:
     "LTRIM key start stop",
     "1.0.0",
     "Keeps a range of a list.",
+    needs_key=True,
     grows=False,
     key_flags="RW delete",
     repeatable=True,
@@ -431,6 +448,7 @@ def do_ltrim(context: Context, words: Words) -> bool:
     "LINSERT key <BEFORE|AFTER> pivot element",
     "2.2.0",
     "Inserts beside an element.",
+    needs_key=True,
     key_flags="RW insert",
     complexity=LINEAR,
     price=costs.search,
@@ -456,6 +474,7 @@ def do_linsert(context: Context, words: Words) -> int:
     "LMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT>",
     "6.2.0",
     "Moves an element.",
+    needs_key=True,
     weigh=of_moved,
     access="RW W",
     key_flags="RW delete, RW insert",
@@ -473,6 +492,7 @@ def do_lmove(context: Context, words: Words) -> object:
     "RPOPLPUSH source destination",
     "1.2.0",
     "Moves the last element to the front of another list.",
+    needs_key=True,
     weigh=of_moved,
     access="RW W",
     key_flags="RW delete, RW insert",

@@ -306,10 +306,17 @@ def _mpop(
     return _waiting(kind, keys, seconds) if waits else NIL_ARRAY
 
 
+def _has_no_source(ways: dict[str, Pop], context: Context, words: Words) -> object:
+    keys, where, _ = _parse_mpop(words, 1)
+    is_empty = where in ways and not any(context.store.has(key) for key in keys)
+    return NIL_ARRAY if is_empty else NotImplemented
+
+
 @COMMANDS.write(
     "LMPOP numkeys key ... <LEFT|RIGHT> [COUNT count]",
     "7.0.0",
     "Removes elements of the first list that has some.",
+    idle=partial(_has_no_source, ENDS),
     level=2,
     grows=False,
     access="RW",
@@ -325,6 +332,7 @@ def do_lmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     "ZMPOP numkeys key ... <MIN|MAX> [COUNT count]",
     "7.0.0",
     "Removes members of the first sorted set that has some.",
+    idle=partial(_has_no_source, SCORES),
     group="sorted-set",
     level=2,
     grows=False,

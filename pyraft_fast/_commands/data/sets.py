@@ -12,9 +12,9 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._commands import effects
-from pyraft_fast._commands.data import costs
+from pyraft_fast._commands.data import costs, quick_reads
 from pyraft_fast._commands.data.picks import pick_places
-from pyraft_fast._commands.noop import has_none, missing, nothing
+from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first
 from pyraft_fast._commands.spec import ITERATION, LINEAR, Commands
@@ -120,7 +120,7 @@ def do_srem(context: Context, words: Words) -> int:
     "SPOP key [count]",
     "1.0.0",
     "Removes random members.",
-    idle=missing(nothing),
+    needs_key=True,
     weigh=of_first,
     grows=False,
     access="RW",
@@ -187,7 +187,9 @@ def do_smismember(context: Context, words: Words) -> list[int]:
     return [1 if member in value else 0 for member in words[2:]]
 
 
-@COMMANDS.read("SMEMBERS key", "1.0.0", "Returns all members of a set.")
+@COMMANDS.read(
+    "SMEMBERS key", "1.0.0", "Returns all members of a set.", quick_if=quick_reads.is_small
+)
 def do_smembers(context: Context, words: Words) -> SetReply:
     return _all_members(_set_or_view(context.store.peek(words[1])))
 
@@ -202,6 +204,7 @@ def do_scard(context: Context, words: Words) -> int:
     "SMOVE source destination member",
     "1.0.0",
     "Moves a member to another set.",
+    needs_key=True,
     grows=False,
     access="RW W",
     fast=True,

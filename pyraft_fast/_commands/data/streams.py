@@ -10,6 +10,7 @@ from __future__ import annotations
 import sys
 from typing import Any, Final
 
+from pyraft_fast._commands.data import quick_reads
 from pyraft_fast._commands.data.stream_ids import read_end, read_id, read_start
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
@@ -193,10 +194,22 @@ def do_xadd(context: Context, words: Words) -> str | None:
     return shown_id(entry_id)
 
 
+def _is_short_enough(context: Context, words: Words) -> object:
+    trim = _options(words, False).trim
+    value = stream(context.store.find(words[1]))
+    if value is None or trim is None or not len(value):
+        return 0
+    is_within = (
+        value.first_id >= trim.least_id if trim.length is None else len(value) <= trim.length
+    )
+    return 0 if is_within else NotImplemented
+
+
 @COMMANDS.write(
     "XTRIM key <MAXLEN|MINID> threshold [LIMIT count]",
     "5.0.0",
     "Removes the oldest entries of a stream.",
+    idle=_is_short_enough,
     level=2,
     grows=False,
     key_flags="RW delete",
@@ -209,10 +222,19 @@ def do_xtrim(context: Context, words: Words) -> int:
     return 0 if value is None or trim is None else trim.run(value)
 
 
+def _has_no_entry(context: Context, words: Words) -> object:
+    value = stream(context.store.find(words[1]))
+    if value is None:
+        return 0
+    has_any = any(value.entry(read_id(word), True) is not None for word in words[2:])
+    return NotImplemented if has_any else 0
+
+
 @COMMANDS.write(
     "XDEL key id ...",
     "5.0.0",
     "Removes entries of a stream.",
+    idle=_has_no_entry,
     level=2,
     grows=False,
     fast=True,
@@ -294,14 +316,22 @@ def _range(
     return list(map(shown, find(start, end + 1, sys.maxsize if count < 0 else count, True)))
 
 
-@COMMANDS.read("XRANGE key start end [COUNT count]", "5.0.0", "Returns entries between two ids.")
+@COMMANDS.read(
+    "XRANGE key start end [COUNT count]",
+    "5.0.0",
+    "Returns entries between two ids.",
+    quick_if=quick_reads.has_low_count,
+)
 def do_xrange(context: Context, words: Words) -> list[list[object]] | NilArray:
     start = read_start(words[2])
     return _range(context, words, start, read_end(words[3]), False)
 
 
 @COMMANDS.read(
-    "XREVRANGE key end start [COUNT count]", "5.0.0", "Returns entries between two ids, backwards."
+    "XREVRANGE key end start [COUNT count]",
+    "5.0.0",
+    "Returns entries between two ids, backwards.",
+    quick_if=quick_reads.has_low_count,
 )
 def do_xrevrange(context: Context, words: Words) -> list[list[object]] | NilArray:
     start = read_start(words[3])

@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.data import longdouble
+from pyraft_fast._commands.data import longdouble, quick_reads
 from pyraft_fast._commands.data.expiry import TIME_UNITS, deadline_of
 from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
-from pyraft_fast._commands.noop import missing, nothing, present
+from pyraft_fast._commands.noop import present
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_old, of_old_and_new
 from pyraft_fast._commands.spec import Commands
@@ -43,6 +43,8 @@ from pyraft_fast.errors import CommandError, WrongType
 COMMANDS: Final = Commands("string")
 
 _COMPARISONS: Final = frozenset({"IFEQ", "IFNE"})
+# Other spellings only miss the shortcut.
+_CONDITIONS: Final = frozenset({"NX", "nx", "XX", "xx", "IFEQ", "ifeq", "IFNE", "ifne"})
 
 
 def shown(value: Any) -> str:
@@ -94,7 +96,8 @@ def _raw_at(store: Store, key: Key) -> object:
 
 def find_string(store: Store, key: Key) -> StringView:
     """The bytes of the string at a key, empty if the key is missing. Raises WrongType."""
-    view = store.data.view(key) if store.check_ttl(key) else None
+    is_live = key not in store.deadlines or store.check_ttl(key)
+    view = store.data.view(key) if is_live else None
     if view is not None:
         return view
     value = store.find(key)
@@ -152,23 +155,31 @@ def _estimate_set(context: Context, words: Words) -> int:
     return of_old_and_new(context, words) if has_get else 0
 
 
-def _has_nx(words: Words) -> bool:
+def _has_condition(words: Words) -> bool:
     for at in range(3, len(words)):
         word = words[at]
-        if isinstance(word, str) and (word == "NX" or word == "nx"):
+        if isinstance(word, str) and word in _CONDITIONS:
             return True
     return False
 
 
-def _already_set(context: Context, words: Words) -> object:
-    """Answer SET ... NX without the log if the key exists, as it does while a lock is held."""
+def _refused_by_condition(context: Context, words: Words) -> object:
+    """Answer a SET whose condition fails, as that of SET ... NX does while a lock is held."""
     store = context.store
     options, unit, when = _read_options(words, 3, "set")
-    if "NX" not in options or not store.has(words[1]):
+    if not _is_refused(store, words, options, store.has(words[1])):
         return NotImplemented
     if unit:
         deadline_of(store, when, unit, "set")  # an invalid expiry is an error even so
     return do_get(context, words) if "GET" in options else None
+
+
+def _is_refused(store: Store, words: Words, options: set[str], exists: bool) -> bool:
+    """Whether SET has a condition that fails. Raises WrongType."""
+    if "IFEQ" in options or "IFNE" in options:
+        at = _compared_at(words)
+        return not _passes(option(words[at - 1]), store.find(words[1]), words[at])
+    return ("NX" if exists else "XX") in options
 
 
 def _set_access(words: Words) -> str:
@@ -205,8 +216,8 @@ def _on_set(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     "[PXAT ms-time] [KEEPTTL]",
     "1.0.0",
     "Sets a string.",
-    idle=_already_set,
-    idle_if=_has_nx,
+    idle=_refused_by_condition,
+    idle_if=_has_condition,
     idle_least=4,
     weigh=_estimate_set,
     weigh_least=4,
@@ -238,11 +249,7 @@ def _set_with_options(store: Store, key: Key, words: Words) -> object:
     deadline = deadline_of(store, when, unit, "set") if unit else None
     exists = store.has_for_write(key)
     reply: object = _old_reply(store, key) if "GET" in options else True
-    is_refused = ("NX" if exists else "XX") in options
-    if compares:
-        at = _compared_at(words)
-        is_refused = not _passes(option(words[at - 1]), store.find(key), words[at])
-    if is_refused:
+    if _is_refused(store, words, options, exists):
         return reply if "GET" in options else None
     _assign(store, key, words[2], deadline, "KEEPTTL" in options)
     return reply
@@ -379,7 +386,7 @@ def do_getset(context: Context, words: Words) -> object:
     "GETDEL key",
     "6.2.0",
     "Returns a string and removes its key.",
-    idle=missing(nothing),
+    needs_key=True,
     weigh=of_old,
     grows=False,
     access="RW",
@@ -395,10 +402,16 @@ def do_getdel(context: Context, words: Words) -> object:
     return old
 
 
+def _only_gets(context: Context, words: Words) -> object:
+    return do_get(context, words) if len(words) == 2 else NotImplemented
+
+
 @COMMANDS.write(
     "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]",
     "6.2.0",
     "Returns a string and sets its expiry time.",
+    needs_key=True,
+    idle=_only_gets,
     weigh=of_old,
     grows=False,
     access="RW",
@@ -426,7 +439,8 @@ def do_getex(context: Context, words: Words) -> object:
 def do_mget(context: Context, words: Words) -> list[object]:
     store = context.store
     values: list[object] = []
-    for key in words[1:]:
+    for at in range(1, len(words)):
+        key = words[at]
         value = store.get_raw(key)
         if type(value) is not str or key in store.deadlines:
             value = _raw_at(store, key) or store.find(key)
@@ -461,10 +475,16 @@ def do_mset(context: Context, words: Words) -> bool:
     return True
 
 
+def _has_one_of(context: Context, words: Words) -> object:
+    is_refused = len(words) % 2 == 1 and any(context.store.has(key) for key in words[1::2])
+    return 0 if is_refused else NotImplemented
+
+
 @COMMANDS.write(
     "MSETNX key value ...",
     "1.0.1",
     "Sets strings if none of the keys exists.",
+    idle=_has_one_of,
     keys=PAIRS,
     key_flags="OW insert",
     events=events.set_several,
@@ -518,10 +538,15 @@ def do_msetex(context: Context, words: Words) -> int:
     return 1
 
 
+def _holds_another(context: Context, words: Words) -> object:
+    return NotImplemented if _passes("IFEQ", context.store.find(words[1]), words[2]) else 0
+
+
 @COMMANDS.write(
     "DELIFEQ key value",
     "9.0.0",
     "Removes a key if it holds this string.",
+    idle=_holds_another,
     level=4,
     grows=False,
     access="RW",
@@ -538,6 +563,7 @@ def do_delifeq(context: Context, words: Words) -> int:
     "DELEX key [IFEQ value] [IFNE value]",
     "8.4.0",
     "Removes a key, depending on its string.",
+    needs_key=True,
     level=4,
     grows=False,
     access="RW",
@@ -604,8 +630,12 @@ def do_strlen(context: Context, words: Words) -> int:
     return find_string(context.store, words[1]).size
 
 
-@COMMANDS.read("SUBSTR key start end", "1.0.0", "Returns part of a string.")
-@COMMANDS.read("GETRANGE key start end", "2.4.0", "Returns part of a string.")
+@COMMANDS.read(
+    "SUBSTR key start end", "1.0.0", "Returns part of a string.", quick_if=quick_reads.always
+)
+@COMMANDS.read(
+    "GETRANGE key start end", "2.4.0", "Returns part of a string.", quick_if=quick_reads.always
+)
 def do_getrange(context: Context, words: Words) -> str:
     start, end = integer(words[2]), integer(words[3])
     view = find_string(context.store, words[1])

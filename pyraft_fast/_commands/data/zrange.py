@@ -8,11 +8,13 @@ from __future__ import annotations
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from functools import partial
 from math import inf
 from typing import Any, Final
 
+from pyraft_fast._commands.data import quick_reads
 from pyraft_fast._commands.data.lists import clip
-from pyraft_fast._commands.data.zsets import Ranked, zset_or_view
+from pyraft_fast._commands.data.zsets import Ranked, ranks_of, zset_or_view
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state import rules
@@ -23,6 +25,7 @@ from pyraft_fast._commands.words import (
     Words,
     byte_text,
     integer,
+    natural,
     number,
     option,
     syntax_error,
@@ -57,6 +60,9 @@ class _RangeOptions:
 
 def _score_bound(word: object) -> _Bound:
     text = str(word)
+    whole = natural(text)
+    if whole >= 0:
+        return _Bound(float(whole), False)
     if text.startswith("("):
         return _Bound(_loose_number(text[1:]), True)
     return _Bound(_loose_number(text), False)
@@ -88,10 +94,11 @@ def _lex_bound(word: object) -> _Bound:
     return _Bound(byte_text(text[1:]), text[0] == "(")
 
 
-def _score_places(store: Store, value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
+def _score_places(value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
+    ranks = ranks_of(value)
     return (
-        value.place_of_score(low.value, low.open),
-        value.place_of_score(high.value, not high.open),
+        ranks.place_of_score(low.value, low.open),
+        ranks.place_of_score(high.value, not high.open),
     )
 
 
@@ -158,12 +165,11 @@ def _range(
         return _by_rank(context, words[1], integer(low), integer(high), options)
     if options.backwards:
         low, high = high, low
-    read, locate = _BOUNDS[options.by]
-    bounds = read(low), read(high)
+    lowest, highest = _read_bound(options.by, low), _read_bound(options.by, high)
     value = zset_or_view(context.store.peek(words[1]))
     if value is None or options.offset < 0:
         return []
-    start, stop = locate(context.store, value, *bounds)
+    start, stop = _places(options.by, context.store, value, lowest, highest)
     if start >= stop:
         return []
     if options.backwards:
@@ -193,27 +199,38 @@ def _shown(value: Ranked, start: int, stop: int, options: _RangeOptions) -> Sequ
         return []
     if options.scores:
         reply: list[Any] = _new_list(Pairs)  # its constructor would run in the interpreter
-        reply.extend(value.flat(start, stop, options.backwards))
+        reply.extend(ranks_of(value).flat(start, stop, options.backwards))
         return reply
-    return value.members(start, stop, options.backwards)
+    members: list[str] = ranks_of(value).members(start, stop, options.backwards)
+    return members
 
 
-_BOUNDS: Final[dict[str, tuple[Any, Any]]] = {
-    "SCORE": (_score_bound, _score_places),
-    "LEX": (_lex_bound, _lex_places),
-}
+def _read_bound(by: str, word: object) -> _Bound:
+    return _score_bound(word) if by == "SCORE" else _lex_bound(word)
+
+
+def _places(by: str, store: Store, value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
+    return (
+        _score_places(value, low, high) if by == "SCORE" else _lex_places(store, value, low, high)
+    )
 
 
 @COMMANDS.read(
     "ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
     "1.2.0",
     "Returns a range.",
+    quick_if=quick_reads.has_few_ranks,
 )
 def do_zrange(context: Context, words: Words) -> Any:
     return _range(context, words, "RANK", backwards=False, modern=True)
 
 
-@COMMANDS.read("ZREVRANGE key start stop [WITHSCORES]", "1.2.0", "Returns a range in reverse.")
+@COMMANDS.read(
+    "ZREVRANGE key start stop [WITHSCORES]",
+    "1.2.0",
+    "Returns a range in reverse.",
+    quick_if=quick_reads.has_few_ranks,
+)
 def do_zrevrange(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "RANK", backwards=True)
 
@@ -222,6 +239,7 @@ def do_zrevrange(context: Context, words: Words) -> Sequence[str | float]:
     "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]",
     "1.0.5",
     "Returns a range by score.",
+    quick_if=quick_reads.is_small,
 )
 def do_zrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "SCORE", backwards=False)
@@ -231,12 +249,18 @@ def do_zrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]",
     "2.2.0",
     "Returns a range by score, in reverse.",
+    quick_if=quick_reads.is_small,
 )
 def do_zrevrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "SCORE", backwards=True)
 
 
-@COMMANDS.read("ZRANGEBYLEX key min max [LIMIT offset count]", "2.8.9", "Returns a lexical range.")
+@COMMANDS.read(
+    "ZRANGEBYLEX key min max [LIMIT offset count]",
+    "2.8.9",
+    "Returns a lexical range.",
+    quick_if=quick_reads.is_small,
+)
 def do_zrangebylex(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "LEX", backwards=False)
 
@@ -245,18 +269,18 @@ def do_zrangebylex(context: Context, words: Words) -> Sequence[str | float]:
     "ZREVRANGEBYLEX key max min [LIMIT offset count]",
     "2.8.9",
     "Returns a lexical range in reverse.",
+    quick_if=quick_reads.is_small,
 )
 def do_zrevrangebylex(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "LEX", backwards=True)
 
 
 def _count(context: Context, words: Words, by: str) -> int:
-    read, locate = _BOUNDS[by]
-    bounds = read(words[2]), read(words[3])
+    low, high = _read_bound(by, words[2]), _read_bound(by, words[3])
     value = zset_or_view(context.store.peek(words[1]))
     if value is None:
         return 0
-    start, stop = locate(context.store, value, *bounds)
+    start, stop = _places(by, context.store, value, low, high)
     return int(max(0, stop - start))
 
 
@@ -281,10 +305,22 @@ def _remove(store: Store, key: Key, value: Ranked, start: int, stop: int) -> int
     return removed
 
 
+def _has_no_ranks(context: Context, words: Words) -> object:
+    first, last = integer(words[2]), integer(words[3])
+    value = zset_or_view(context.store.peek(words[1]))
+    start, stop = clip(first, last, 0 if value is None else len(value))
+    return 0 if start >= stop else NotImplemented
+
+
+def _has_none_by(by: str, context: Context, words: Words) -> object:
+    return NotImplemented if _count(context, words, by) else 0
+
+
 @COMMANDS.write(
     "ZREMRANGEBYRANK key start stop",
     "2.0.0",
     "Removes a range of ranks.",
+    idle=_has_no_ranks,
     grows=False,
     key_flags="RW delete",
     repeatable=True,
@@ -299,18 +335,18 @@ def do_zremrangebyrank(context: Context, words: Words) -> int:
 
 
 def _remove_by(context: Context, words: Words, by: str) -> int:
-    read, locate = _BOUNDS[by]
-    bounds = read(words[2]), read(words[3])
+    low, high = _read_bound(by, words[2]), _read_bound(by, words[3])
     value = zset_or_view(context.store.edit(words[1]))
     if value is None:
         return 0
-    return _remove(context.store, words[1], value, *locate(context.store, value, *bounds))
+    return _remove(context.store, words[1], value, *_places(by, context.store, value, low, high))
 
 
 @COMMANDS.write(
     "ZREMRANGEBYSCORE key min max",
     "1.2.0",
     "Removes a range of scores.",
+    idle=partial(_has_none_by, "SCORE"),
     grows=False,
     key_flags="RW delete",
     repeatable=True,

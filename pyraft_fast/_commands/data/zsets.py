@@ -11,7 +11,7 @@ from typing import Any, Final
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.picks import pick_places
-from pyraft_fast._commands.noop import has_none, missing
+from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_highest, of_lowest
 from pyraft_fast._commands.spec import ITERATION, Commands
@@ -43,6 +43,10 @@ COMMANDS: Final = Commands("sorted-set")
 Ranked = SortedSet | PackedSortedSet
 
 _ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
+_NO_OPTIONS: Final[set[str]] = set()
+# mypyc looks an imported name up at each use.
+_SORTED_SET: Final[Any] = SortedSet
+_PACKED_SORTED_SET: Final[Any] = PackedSortedSet
 
 
 def zset(value: object) -> SortedSet | None:
@@ -52,15 +56,45 @@ def zset(value: object) -> SortedSet | None:
     raise WrongType
 
 
-def zset_or_view(value: object) -> Ranked | None:
+def zset_or_view(value: Any) -> Ranked | None:
     """Like `zset`, for a value that may be a view."""
-    return value if type(value) is PackedSortedSet else zset(value)
+    if value is None or type(value) is _SORTED_SET or type(value) is _PACKED_SORTED_SET:
+        found: Ranked | None = value
+        return found
+    raise WrongType
+
+
+def ranks_of(value: Any) -> Any:
+    """The compiled object that answers for a set's order. `SortedSet` only forwards to it."""
+    return value.entries if type(value) is _SORTED_SET else value
+
+
+def keeps_all_scores(context: Context, words: Words) -> object:
+    """Answer a ZADD that adds no member and changes no score."""
+    has_options = len(words) != 4 or option(words[2]) in _ZADD_OPTIONS
+    options, first = _zadd_options(words) if has_options else (_NO_OPTIONS, 2)
+    value = zset_or_view(context.store.peek(words[1], words))
+    is_increment = "INCR" in options
+    for at in range(first, len(words), 2):
+        score = number(words[at])
+        old = None if value is None else _score_of(value, words[at + 1])
+        if is_increment and old is not None:
+            score += old
+        if score != score or (_allowed(options, old, score) and (is_increment or old != score)):
+            return NotImplemented
+    return None if is_increment else 0
+
+
+def _score_of(value: Any, member: Any) -> Any:
+    """Like `value.score`, which runs in the interpreter for an unpacked set."""
+    return value.scores.get(member) if type(value) is _SORTED_SET else value.score(member)
 
 
 @COMMANDS.write(
     "ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...",
     "1.2.0",
     "Adds members.",
+    idle=keeps_all_scores,
     fast=True,
     repeatable=True,
     events=events.added_scores,
@@ -190,19 +224,19 @@ def do_zrem(context: Context, words: Words) -> int:
 @COMMANDS.read("ZSCORE key member", "1.2.0", "Returns a score.", fast=True)
 def do_zscore(context: Context, words: Words) -> float | None:
     value = zset_or_view(context.store.peek(words[1], words))
-    return None if value is None else value.score(words[2])
+    return None if value is None else _score_of(value, words[2])
 
 
 @COMMANDS.read("ZMSCORE key member ...", "6.2.0", "Returns scores.", fast=True)
 def do_zmscore(context: Context, words: Words) -> list[float | None]:
     value = zset_or_view(context.store.peek(words[1], words)) or SortedSet()
-    return [value.score(member) for member in words[2:]]
+    return [_score_of(value, member) for member in words[2:]]
 
 
 @COMMANDS.read("ZCARD key", "1.2.0", "Counts the members.", access="", fast=True)
 def do_zcard(context: Context, words: Words) -> int:
     value = zset_or_view(context.store.peek(words[1]))
-    return 0 if value is None else len(value)
+    return 0 if value is None else len(value.scores)
 
 
 def _rank(store: Store, words: Words, from_highest: bool) -> Reply:
@@ -243,7 +277,7 @@ def do_zrevrank(context: Context, words: Words) -> Reply:
     "ZPOPMIN key [count]",
     "5.0.0",
     "Removes the members with the lowest scores.",
-    idle=missing(list),
+    needs_key=True,
     weigh=of_lowest,
     grows=False,
     access="RW",
@@ -260,7 +294,7 @@ def do_zpopmin(context: Context, words: Words) -> list[object]:
     "ZPOPMAX key [count]",
     "5.0.0",
     "Removes the members with the highest scores.",
-    idle=missing(list),
+    needs_key=True,
     weigh=of_highest,
     grows=False,
     access="RW",

@@ -29,7 +29,7 @@ from pyraft_fast._native._elements import (
     long_push_first,
     places_of,
 )
-from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked
+from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked, unpacked_part
 from pyraft_fast._native._keyspace import block_has_numbers, packed_list
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError
@@ -51,6 +51,14 @@ Block = Any  # Packed, or a list
 def opened(block: Block) -> list[Any]:
     """The elements of a block; a copy if it is packed."""
     items: list[Any] = unpacked(block)[1] if type(block) is Packed else block
+    return items
+
+
+def opened_part(block: Block, start: int, stop: int) -> list[Any]:
+    """`opened(block)[start:stop]`, without decoding the other elements."""
+    items: list[Any] = (
+        unpacked_part(block, start, stop) if type(block) is Packed else block[start:stop]
+    )
     return items
 
 
@@ -310,7 +318,7 @@ class LongList(RedisList):
         if at >= self.middle.inner:
             return _get(self, at - self.middle.inner)
         number, place = self._locate(at)
-        return opened(self.middle.blocks[number])[place]
+        return opened_part(self.middle.blocks[number], place, place + 1)[0]
 
     def between(self, start: int, stop: int) -> list[Any]:
         """Return `self[start:stop]`. Both are from 0 to the length."""
@@ -320,7 +328,7 @@ class LongList(RedisList):
         if left > 0:
             number, place = self._locate(max(start, before))
             for block in islice(self.middle.blocks, number, None):
-                part = opened(block)[place : place + left]
+                part = opened_part(block, place, place + left)
                 found += part
                 left -= len(part)
                 place = 0

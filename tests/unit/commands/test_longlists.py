@@ -16,7 +16,7 @@ from pyraft_fast._commands.state.codes import clone, freeze, thaw
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._native import _keyspace
-from pyraft_fast._native._entry import Packed
+from pyraft_fast._native._entry import Packed, packed, unpacked, unpacked_part
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
 
@@ -119,6 +119,18 @@ def test_a_long_list_behaves_like_a_list(seed: int) -> None:
         if plain:
             at = rng.randrange(len(plain))
             assert ours[at] == plain[at] == ours[at - len(plain)]
+
+
+@pytest.mark.parametrize("count", [0, 15, 16, 70_000])  # msgpack has three forms of a list
+def test_a_part_of_a_block_is_decoded_like_the_whole(count: int) -> None:
+    texts = ("x" * 31, "x" * 32, "x" * 255, "")
+    block = packed(0, [(*ODD, *texts)[at % 14] for at in range(count)])
+    whole = unpacked(block)[1]
+    for start in (0, 1, 13, 14, 15, count - 1, count, count + 1):
+        for size in (0, 1, 20):
+            assert unpacked_part(block, start, start + size) == whole[max(start, 0) : start + size]
+    with pytest.raises(TypeError, match="no list"):
+        unpacked_part(packed(0, "text"), 0, 1)
 
 
 def test_the_middle_lies_packed_and_costs_little() -> None:

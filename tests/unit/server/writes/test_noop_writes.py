@@ -26,14 +26,18 @@ IDLE = {
     "RPOP none": None, "ZREM z nobody": 0, "ZREM none a": 0, "ZPOPMIN none": [],
     "ZPOPMAX none": [], "HSETNX h f 2": 0, "HDEL h none": 0, "HDEL none f": 0, "SETNX k 2": 0,
     "GETDEL none": None, "DEL none nor this": 0, "UNLINK none": 0,
-    "SET k 2 NX": None, "SET k 2 px 100000 nx": None,
+    "SET k 2 NX": None, "SET k 2 px 100000 nx": None, "SET none 1 XX": None,
+    "ZADD z 1 m": 0, "ZADD z GT CH 0 m": 0, "ZADD none XX INCR 1 m": None, "EXPIRE none 5": 0,
+    "EXPIRE k 5 XX": 0, "PERSIST k": 0, "GETEX k": "1", "MSETNX none 1 k 2": 0, "LPOP none 2": [],
+    "RPOPLPUSH none l": None, "LMPOP 1 none LEFT": [], "ZREMRANGEBYSCORE z 5 9": 0,
 }  # fmt: skip
 # The deadline is far off, since a leader adds an entry of its own when a key is due.
 MADE = ("SADD s a b c", "RPUSH l 1", "ZADD z 1 m", "HSET h f 1", "SET k 1", "SET due 1 EX 600")
 BUSY = {
     "SADD s a z": 1, "SREM s a": 1, "SPOP one": "m", "LPOP l": "1", "ZREM z m": 1,
     "HSETNX h g 1": 1, "HDEL h f": 1, "SETNX none 1": 1, "GETDEL k": "1", "DEL none s": 1,
-    "SET none 1 NX PX 100000": "OK",
+    "SET none 1 NX PX 100000": "OK", "ZADD z 2 m": 0, "ZADD z 1 m 1 n": 1, "EXPIRE k 500": 1,
+    "PERSIST due": 1, "RPOPLPUSH l none": "1", "ZREMRANGEBYSCORE z 1 1": 1,
 }  # fmt: skip
 
 
