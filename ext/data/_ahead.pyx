@@ -142,19 +142,21 @@ cdef bint is_for_scripts(words) noexcept:
     return (first == c"e" and second == c"v") or (first == c"f" and second == c"c")
 
 
-cpdef Py_ssize_t warm_reads(data, Queue reads, DeadlineTable deadlines=None) except -1:
-    """Prefetch for a queue of (group, command, words), and return how many reads were covered."""
+cpdef Py_ssize_t warm_reads(
+    data, list reads, Py_ssize_t start, DeadlineTable deadlines=None
+) except -1:
+    """Prefetch for the words of some reads from `start` on, and return how many were covered."""
     cdef Sought sought
-    cdef Py_ssize_t position, end = min(WARM_MAX, <Py_ssize_t> len(reads))
-    cdef tuple read
-    if end < WARM_MIN:
-        return end
+    cdef Py_ssize_t position, count = min(WARM_MAX, len(reads) - start)
+    if start < 0 or count < 0:
+        raise IndexError(f"no read {start} among {len(reads)}")
+    if count < WARM_MIN:
+        return count
     sought.count = 0
-    for position in range(end):
-        read = <tuple?> reads.at(position)
-        seek(read[2], &sought)
+    for position in range(start, start + count):
+        seek(<object> PyList_GET_ITEM(reads, position), &sought)
     find(data, &sought, False, deadlines)
-    return end
+    return count
 
 
 cpdef warm_entry(data, list commands, DeadlineTable deadlines=None):

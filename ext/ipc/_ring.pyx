@@ -24,7 +24,7 @@ import os
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.string cimport memcmp, memcpy, memset
 from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, munmap
 from posix.unistd cimport close as close_fd, getpid
 
@@ -371,9 +371,13 @@ cdef class Ring:
         """The words on the notice, zeros at first; None while they are being changed."""
         self._alive()
         cdef uint64_t[3] words
-        if ring_read_notice(self._control, words):
-            return words[0], words[1], words[2]
-        return None
+        if not ring_read_notice(self._control, words):
+            return None
+        # Every read under a lease asks, and the words change only once per tick or entry.
+        if self._notice is None or memcmp(words, self._notice_words, sizeof(words)):
+            self._notice = words[0], words[1], words[2]
+            memcpy(self._notice_words, words, sizeof(words))
+        return self._notice
 
     cpdef uint64_t received(self) except? 0:
         """How many bytes the writer has read from the pipe beside the ring."""

@@ -59,6 +59,19 @@ cdef class Parser(_Inbox):
         self.tidy()
         return commands
 
+    cpdef list take_one(self):
+        """Return the next command, or None if it is incomplete or there is a `failure`."""
+        cdef list command
+        if self.failure is not None or (self.start == self.end and self.words is None):
+            return None
+        self.enter()
+        try:
+            command = self.read_command()
+        finally:
+            self.parsing = False
+        self.tidy()
+        return command
+
     cdef list read_command(self):
         """Read the next command. None if it is incomplete or invalid."""
         cdef list words

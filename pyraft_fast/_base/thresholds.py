@@ -80,6 +80,10 @@ class Thresholds(ReplicatedThresholds):
     scan_step_keys = 16 * KIB  # with more, a scan begins before its index is complete
     dumped_stream_entries_max = 50_000  # a longer stream is dumped in steps
 
+    # Clients.
+    run_reads_max = 64  # reads that need no round run before further commands are parsed
+    staged_clients_max = 8  # with so many, their replies leave before the turn ends
+
     # Snapshots, imports and moves between groups.
     decoded_bytes_max = 256 * KIB  # a longer value in a snapshot is decoded in steps
     decode_step_elements = 4096

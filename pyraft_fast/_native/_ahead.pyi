@@ -6,13 +6,12 @@ from typing import Any
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 
 from pyraft_fast._native._deadlines import DeadlineTable
-from pyraft_fast._native._queues import Queue
 
 AT_ONCE_MAX: int
 layout_holds: bool
 
 def warm_reads(
-    data: dict[Any, Any], reads: Queue[Any], deadlines: DeadlineTable | None = None
+    data: dict[Any, Any], reads: list[Any], start: int, deadlines: DeadlineTable | None = None
 ) -> int: ...
 def warm_entry(
     data: dict[Any, Any],

@@ -56,6 +56,7 @@ cdef class Parser(_Inbox):
     cdef readonly long long refused_bytes  # length of the word that exceeded a limit, or 0
 
     cpdef list take(self, Py_ssize_t count_max=*)
+    cpdef list take_one(self)
     cdef list read_command(self)
     cdef int begin_array(self) except -2
     cdef int begin_bulk(self, const char* p) except -2

@@ -35,6 +35,8 @@ cdef class Ring:
     cdef uint64_t _taken  # up to here frames were handed out
     cdef bytes _assembly  # fragments so far of a large record, with room for the largest
     cdef Py_ssize_t _assembled  # bytes of it
+    cdef tuple _notice  # the last result of `posted`
+    cdef uint64_t[3] _notice_words
     # statistics
     cdef uint64_t _published, _full_seen, _wakes, _records_taken, _space_wakes
 

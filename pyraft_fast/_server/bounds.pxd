@@ -11,3 +11,5 @@ cdef class Bounds:
     cdef public Py_ssize_t window_bytes_min
     cdef public Py_ssize_t reply_bytes_max
     cdef public Py_ssize_t transaction_memory_bytes_max
+    cdef readonly Py_ssize_t run_reads_max
+    cdef readonly Py_ssize_t staged_clients_max

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast._base import limits
+from pyraft_fast._base.thresholds import subscribe, thresholds
 
 SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
 # Commands time out a little before the promised limit, since only the next check notices that.
@@ -31,6 +32,11 @@ class Bounds:
         self.transaction_memory_bytes_max = limits.TRANSACTION_MEMORY_BYTES_MAX
         self.unanswered_bytes_max = 2 * limits.COMMAND_BYTES_MAX
         self.window_bytes_min = limits.WINDOW_BYTES_MIN
+        subscribe(self._copy_thresholds)
+
+    def _copy_thresholds(self) -> None:
+        self.run_reads_max = thresholds.run_reads_max
+        self.staged_clients_max = thresholds.staged_clients_max
 
 
 bounds: Final = Bounds()

@@ -1,4 +1,4 @@
 cdef class ServingLoop:
-    cdef object _loop
+    cdef object _loop, _first
     cdef readonly bint is_in_callback
     cdef readonly object time, call_soon, call_soon_threadsafe

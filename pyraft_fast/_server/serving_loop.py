@@ -22,16 +22,22 @@ class ServingLoop:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self.is_in_callback = False  # a marked one is running
+        self._first: Callable[[], object] = bool  # a function that does nothing
         self.time = loop.time
         run: Callable[..., None] = self.run
         self.call_soon = partial(loop.call_soon, run)
         self.call_soon_threadsafe = partial(loop.call_soon_threadsafe, run)
+
+    def run_first(self, action: Callable[[], object]) -> None:
+        """From now on, call `action` before each marked callback."""
+        self._first = action
 
     def run(self, callback: Callable[..., object], *arguments: Any) -> None:
         """Call a function now, as a marked callback."""
         was_in_callback = self.is_in_callback
         self.is_in_callback = True
         try:
+            self._first()
             callback(*arguments)
         except Exception as error:
             mark_fatal(error)

@@ -88,8 +88,10 @@ def play(parser: Any, pieces: list[bytes], rng: Random) -> list[Any]:
             read_into(parser, piece)
         else:
             parser.feed(piece)
-        how = rng.randrange(4)
-        if how and not drain(parser, out, 1 if how == 1 else 1 << 40):
+        how = rng.randrange(5)
+        if how == 4 and isinstance(parser, _resp.Parser):
+            out.extend(iter(parser.take_one, None))
+        elif how and not drain(parser, out, 1 if how == 1 else 1 << 40):
             return out
     # Twice, since an error comes after the messages before it.
     if drain(parser, out):

@@ -173,13 +173,13 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-unapplied",
         "a read by the lease that shows does not wait for what the lease covers",
-        ("_server.shard.turn:Turn.lease", " or shown[0] != self._applier.index", ""),
+        ("_server.shard.turn:Turn.lease", "if index != self._applier.index", "if False"),
         seeds=300,
     ),
     bug(
         "shown-lease-endless",
         "nobody looks whether the lease that shows has ended",
-        (f"{_GATE}_use_lease", "self.steady_ns() >= until_ms * NS_PER_MS", "not until_ms"),
+        (f"{_GATE}_use_lease", "now_ns >= until_ms * NS_PER_MS", "not until_ms"),
     ),
     bug(
         "direct-read-unchecked",

@@ -15,7 +15,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._native._resp import ReplyParser, encode_command
-from pyraft_fast.errors import ReplyError, fatal_errors
+from pyraft_fast.errors import ReplyError
 from tests.unit.raft.invariants import require
 
 if TYPE_CHECKING:
@@ -86,16 +86,18 @@ class Socket:
 
     def arrive(self, data: bytes) -> None:
         self.arrived.append(data)
-        self._read()
+        self.line.process.soon(self._read)
 
     def _read(self) -> None:
+        """Deliver all that has arrived in one piece, as a kernel does."""
         while self.arrived and self.is_reading and not self.is_closed:
-            data = self.arrived.popleft()
+            data = b""
+            while self.arrived and self.arrived[0]:
+                data += self.arrived.popleft()
             if data:
-                self.protocol.input.parser.feed(data)
-                with fatal_errors():
-                    self.protocol.handle_input(len(data))
+                self.protocol.data_received(data)
             else:
+                self.arrived.clear()
                 self.is_reading = False
                 if not self.protocol.eof_received():
                     self.close()
@@ -120,7 +122,7 @@ class Socket:
 
     def resume_reading(self) -> None:
         self.is_reading = True
-        self._read()
+        self.line.process.soon(self._read)
 
     def get_extra_info(self, name: str) -> Any:
         return ("10.9.9.9", self.line.number) if name == "peername" else None
@@ -153,7 +155,7 @@ class Line:
     @property
     def is_parked(self) -> bool:
         """Whether the client's command is blocked at the node."""
-        parked = None if self.socket is None else self.socket.protocol.connection.parked
+        parked = None if self.socket is None else self.socket.protocol.connection.state.parked
         return parked is not None and parked.wait is not None
 
     # To the node

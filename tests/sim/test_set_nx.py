@@ -17,7 +17,7 @@ SEEDS = 60 if IS_LONG else 4
 
 
 def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    call, answered, join = clients.SimCall, clients.Clients._answered, reader.Reader.join_noop
+    call, answered, queue = clients.SimCall, clients.Clients._answered, reader.Reader.write_noop
     skipped = []
 
     def rewrite(words: list[str], *rest: Any) -> Any:
@@ -28,14 +28,15 @@ def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.Monkey
             value = 1 if value else 0
         answered(self, pending, value, is_probe)
 
-    def record(self: Any, origin: Any, row: Any, words: list[str], *rest: Any) -> Any:
-        if words[0] == "set":
+    def record(self: Any, requester: Any, command: Any, words: list[str]) -> bool:
+        is_queued = queue(self, requester, command, words)
+        if is_queued and words[0] == "set":
             skipped.append(words[-1])
-        return join(self, origin, row, words, *rest)
+        return is_queued
 
     monkeypatch.setattr(clients, "SimCall", rewrite)
     monkeypatch.setattr(clients.Clients, "_answered", translate)
-    monkeypatch.setattr(reader.Reader, "join_noop", record)
+    monkeypatch.setattr(reader.Reader, "write_noop", record)
     monkeypatch.setattr(reader, "NOOP_SCORE_MIN", 0)  # always try, rightly or not
     for seed in range(1, SEEDS + 1):
         Simulation(seed, Options(nodes=3, kinds=())).run()

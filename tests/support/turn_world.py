@@ -18,7 +18,7 @@ from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._commands.state.computed import Executor
-from pyraft_fast._native import _entry
+from pyraft_fast._native import _entry, _resp
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.dispatcher import Dispatcher
@@ -26,6 +26,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.transactions import Transaction, discard
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
+from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.rounds import ReadMode, Rounds, read_group
 from pyraft_fast._server.link.members import NOBODY
@@ -81,6 +82,11 @@ class Client(Connection):
     dispatcher: Dispatcher
     name: str
 
+    def send(self, *commands: list[str]) -> None:
+        """Dispatch commands, and leave their batch and their round open."""
+        self.input.parser.feed(b"".join(map(_resp.encode_command, commands)))
+        self.dispatcher.pump()
+
 
 class Transport:
     """Keeps what was written. A stalled client reads none of it."""
@@ -99,7 +105,7 @@ class Transport:
         self.note("write", bytes(data))
         if self.stalls:
             self.unread += len(data)
-            if self.unread > LOW_BOUNDS["output_bytes_pause"] and not self.line.writing_paused:
+            if self.unread > LOW_BOUNDS["output_bytes_pause"] and not self.line.state.is_behind:
                 self.line.dispatcher.pause_writing()
 
     def get_write_buffer_size(self) -> int:
@@ -131,8 +137,7 @@ class Transport:
         if self.closed or self.paused or not self.inbox:
             return False
         data, self.inbox = self.inbox[:size], self.inbox[size:]
-        self.line.input.parser.feed(data)
-        self.line.dispatcher.handle_input(len(data))
+        self.line.dispatcher.data_received(data)
         return True
 
 
@@ -169,7 +174,7 @@ class Caller(Requester):
         self.world.log.append((self.name, "answer", shown(value)))
 
     def proceed(self) -> None:
-        if self.reads:
+        if self.queued:
             self.world.front.reader.run_reads(self)
 
 
@@ -259,7 +264,7 @@ class World:
             track,
         )
         self.applier.incarnation = ME
-        reader = Reader(self.host, self.proposer, gate, table.stopwatch)
+        reader = Reader(self.host, self.proposer, gate, table.stopwatch, OutputStage(loop))
         self.front = Front(loop, table, reader, flush_soon=lambda: None, members=lambda: NOBODY)
         self.permissions: Any = SimpleNamespace(
             begin=lambda line: setattr(line.caller, "is_authenticated", password is None)
@@ -434,6 +439,7 @@ class World:
         senders_to_flush, self.senders_to_flush[:] = list(self.senders_to_flush), []
         for origin in senders_to_flush:
             origin.flush_replies()
+        self.front.output.send()
 
     def calls(self, commands: list[Any]) -> None:
         for target, words in commands:
@@ -452,7 +458,7 @@ class World:
     def drain(self, slot: int) -> None:
         client = self.slots[slot].client
         client.stalls, client.unread = False, 0
-        if self.slots[slot].writing_paused and not client.closed:
+        if self.slots[slot].state.is_behind and not client.closed:
             self.slots[slot].dispatcher.resume_writing()
 
     def finish(self) -> None:
@@ -498,9 +504,7 @@ class World:
     def origin(self, origin: Any) -> dict[str, Any]:
         return {
             "waiting": origin.waiting,
-            "reads": [
-                (group.context, command.name, words) for group, command, words in origin.reads
-            ],
+            "runs": [(run.group.context, run.words[run.done :]) for run in origin.runs],
             "serial": origin.batch_serial,
             "rides": origin.piggybacks,
             "idle": origin.noop_writes,
@@ -511,9 +515,9 @@ class World:
 
     def line(self, line: Any) -> dict[str, Any]:
         plain = (
-            "answered", "unconfirmed", "blocked", "mute", "closing", "writing_paused", "proto",
-            "budget.due_bytes", "budget.unestimated", "info.seen", "input.unanswered_bytes",
-            "input.has_more", "input.is_reading", "input.is_held", "input.held",
+            "answered", "unconfirmed", "mute", "proto", "is_reading", "info.seen",
+            "budget.due_bytes", "budget.unestimated",
+            "state.phase", "state.wait", "state.is_behind", "state.has_ended",
         )  # fmt: skip
         queued = None if line.transaction is None else len(line.transaction.commands)
         return {
@@ -535,7 +539,7 @@ class World:
             "dirty": len(self.senders_to_flush),
             "stats": (stats.commands, stats.bytes_in, stats.bytes_out),
             "postponed": len(self.front.reader.postponed),
-            "starved": len(self.front.held),
+            "staged": not self.front.output.is_empty,
             "proposer": (
                 proposer.serial,
                 proposer.flow.is_full,

@@ -31,14 +31,13 @@ def read_renames(lines: Sequence[Directive], catalogue: Catalogue) -> dict[str, 
     return meanings and {**meanings, AS: "", AS_READER: ""}
 
 
-def translate(meanings: dict[str, str], commands: list[list[str]]) -> None:
-    """Give a client's commands their real names, in place."""
-    for words in commands:
-        _translate_name(meanings, words)
-        if is_wrapped(words):
-            command = inner_command(words)
-            _translate_name(meanings, command)
-            replace_inner(words, command)
+def translate(meanings: dict[str, str], words: list[str]) -> None:
+    """Give a client's command its real name, in place."""
+    _translate_name(meanings, words)
+    if is_wrapped(words):
+        command = inner_command(words)
+        _translate_name(meanings, command)
+        replace_inner(words, command)
 
 
 def _translate_name(meanings: dict[str, str], words: list[str]) -> None:

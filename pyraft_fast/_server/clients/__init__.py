@@ -43,9 +43,8 @@ Terms
   without groups. A `ReadGroup` is unrelated: it is the reads that share a round.
 - A `Caller` holds the gate's view of a sender. It is *restricted* if its user's ACL rules forbid
   anything, and *queueing* between MULTI and EXEC.
-- A connection is *held* while the gate or a full proposer makes its next command wait. It is
-  *blocked* while later commands wait for the running one, and also *parked* if that one may wait
-  indefinitely, like BLPOP. To *cut* it is to disconnect it for too much unread output.
+- `connection_state` names the reasons for which a connection waits, such as *blocked* and *parked*.
+  To *cut* a connection is to disconnect it for too much unread output.
 - For a blocking command, `command.whole` is the read or write that makes each attempt. Any other
   command is its own `whole`.
 - `proto` is a client's RESP version. A `RawReply` is already encoded in RESP, and NO_REPLY is an
@@ -86,7 +85,8 @@ Rules
 The modules
 -----------
     connecting      ports, acceptor, tls
-    one client      dispatcher (input), connection (output), client_state, connection_commands
+    one client      dispatcher (input), connection (output), connection_state, client_state,
+                    connection_commands
     Python callers  calls, direct, workers
     other groups    group_links
     shared by all   front, interfaces

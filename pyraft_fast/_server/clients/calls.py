@@ -98,7 +98,7 @@ class Call(Requester):
         self.value = handed_out(value)  # copy it now: the next command may change the data
 
     def proceed(self) -> None:
-        if self.reads.size and self.calls is not None:
+        if self.queued and self.calls is not None:
             self.calls.reader.run_reads(self)
         if self.value is not NO_ANSWER:
             value, self.value = self.value, NO_ANSWER

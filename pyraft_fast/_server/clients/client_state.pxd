@@ -1,16 +1,17 @@
+cimport cython
+
 from pyraft_fast._native._resp cimport Parser
 
 
+@cython.final
 cdef class InputBuffer:
-    cdef public Parser parser
-    cdef public list held
-    cdef public Py_ssize_t unanswered_bytes, discard_bytes
-    cdef public bint has_more, is_held, is_reading, has_ended
+    cdef readonly Parser parser
+    cdef object _translate
+    cdef list _next
 
+    cpdef list peek(self)
+    cpdef advance(self)
     cpdef bint has_commands(self) except -1
-    cdef list parse(self, Py_ssize_t count_max)
-    cdef put_back(self, list commands)
-    cdef list pop_held(self)
 
 
 cdef class ClientInfo:

@@ -2,10 +2,11 @@ cimport cython
 
 from pyraft_fast._commands.gate cimport Caller
 from pyraft_fast._native._queues cimport Numbers, Queue
-from pyraft_fast._native._resp cimport Parser, drain, encode_into
+from pyraft_fast._native._resp cimport drain, encode_into
 from pyraft_fast._native._system cimport send_some
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.clients.client_state cimport ClientInfo, InputBuffer
+from pyraft_fast._server.clients.connection_state cimport ConnectionState
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
@@ -16,6 +17,7 @@ from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
 
 cdef Bounds bounds
 cdef Py_ssize_t SMALL_OUTPUT_BYTES
+cdef object GATE, NOTHING
 
 cdef bint _is_plain(value) noexcept
 
@@ -26,6 +28,7 @@ cdef class Connection(Requester):
     cdef readonly object permissions, watching
     cdef public long long id
     cdef readonly ClientInfo info
+    cdef readonly ConnectionState state
     cdef readonly InputBuffer input
     cdef readonly ReplyBudget budget
     cdef public Caller caller
@@ -34,8 +37,6 @@ cdef class Connection(Requester):
     cdef public dict known
     cdef public object transaction
     cdef public object last_command
-    cdef public bint blocked
-    cdef public object parked
     cdef public int proto
     cdef public int mute
     cdef public bint wants_details, is_packed
@@ -46,25 +47,28 @@ cdef class Connection(Requester):
     cdef public Py_ssize_t unconfirmed
     cdef public object transport
     cdef public object socket
-    cdef public bint closing
+    cdef readonly bint is_reading
     cdef object _dispatch
     cdef int _fd
     cdef bint _may_be_queued
 
     cdef count_input(self, Py_ssize_t size)
-    @cython.locals(full=bint, want=bint)
+    cdef run_reads(self)
+    @cython.locals(wants_input=bint)
     cdef _update_reading(self)
-    @cython.locals(is_plain=bint)
+    @cython.locals(is_special=bint)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
     cpdef receive(self, message)
     cdef push(self, bytearray messages)
     cdef _schedule_push(self, Py_ssize_t unread)
+    cdef flush_soon(self)
+    @cython.locals(state=ConnectionState)
     cpdef flush(self)
     cdef flush_with_next_answer(self)
     @cython.locals(sent=Py_ssize_t)
     cdef bint _send_at_once(self, transport) except -1
-    @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t, front=Front)
+    @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t, front=Front, state=ConnectionState)
     cdef bint _send(self, transport) except -1
     @cython.locals(due=Py_ssize_t)
     cpdef reply(self, value, source=*)

@@ -1,15 +1,12 @@
 """One client's connection: its state, and its answers, which leave in the order of the commands.
 
-A `Dispatcher` reads the commands. Their answers are encoded into `out`. At the end of the turn,
-`proceed` runs the reads whose round is confirmed, lets the dispatcher go on, and writes `out` with
-`flush`. An answer's `source` is the command that produced it, or None.
+A `Dispatcher` reads the commands, and `connection_state` says when it has to wait. Their answers
+are encoded into `out`. An answer's `source` is the command that produced it, or None. When the
+connection is woken, `proceed` runs the reads whose round is confirmed, and lets the dispatcher go
+on. The connection then joins the `OutputStage`, which calls `flush`.
 
-`writing_paused` is set while the transport has too much unsent output. `input.held` has the parsed
-commands that wait for their dispatch, and `input.is_reading` says whether we read from the socket.
-
-`close` only sets `closing` and stops the input. A later `flush` closes the socket, once all answers
-have left. `abort` drops them instead. Either way, the loop then reports the loss, and `detach`
-runs.
+`close` only stops the input. A later `flush` closes the socket, once all answers have left. `abort`
+drops them instead. Either way, the loop then reports the loss, and `detach` runs.
 
 Order
 -----
@@ -46,13 +43,14 @@ from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_
 from pyraft_fast._commands.targets import NOWHERE
 from pyraft_fast._config.address import address_of
 from pyraft_fast._native._queues import Numbers, Queue
-from pyraft_fast._native._resp import Parser, drain, encode_into
+from pyraft_fast._native._resp import drain, encode_into
 from pyraft_fast._native._system import send_some
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.platform import cork
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_state import ClientInfo, InputBuffer
+from pyraft_fast._server.clients.connection_state import GATE, NOTHING, ConnectionState
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.interfaces import Authorizer, WatchKeeper
 from pyraft_fast._server.clients.parked import ParkedReply
@@ -107,7 +105,9 @@ class Connection(Requester):
         self.watching = watching
         self.id = 0
         self.info = ClientInfo()
-        self.input = InputBuffer(front.limits.new_parser(front.dispatch_table.value_filter))
+        self.state = ConnectionState()
+        parser = front.limits.new_parser(front.dispatch_table.value_filter)
+        self.input = InputBuffer(parser, front.translate)
         self.budget = ReplyBudget(front.host, front.proposer)
 
         self.caller: Any = Caller()  # its `permissions.ClientIdentity`, once it is connected
@@ -118,8 +118,6 @@ class Connection(Requester):
         self.known = front.dispatch_table.known  # cached commands of that database
         self.transaction: Mode | None = None  # also set for a RESP2 subscriber
         self.last_command = ""  # the latest connection command; data commands do not count
-        self.blocked = False  # later commands must wait for the running one
-        self.parked: ParkedReply | None = None  # set if that command may wait indefinitely
 
         self.proto = 2
         self.mute = REPLY_ON
@@ -135,7 +133,7 @@ class Connection(Requester):
         self.socket: socket.socket | None = None
         self._fd = -1  # of the socket, for direct writes; stays -1 with TLS
         self._may_be_queued = False  # the transport may have output that must go first
-        self.closing = False
+        self.is_reading = True  # the transport is not paused
         self._dispatch: Callable[[], None] | None = None
 
     def attach(self, transport: Transport, dispatch: Callable[[], None]) -> None:
@@ -169,27 +167,26 @@ class Connection(Requester):
         self.transport = None
         self.socket = None
         self._dispatch = None
-        self.closing = True
+        self.state.closed()
 
-        if self.parked is not None:
-            self.parked.leave(None)
+        if self.state.parked is not None:
+            self.state.parked.leave(None)
         # Nobody needs the queued reads now. But a no-op among them is a write, which must take
         # effect if our guess was wrong. `proceed` will no longer check that, so we propose them
         # all. Their timeout begins at `counts_from`.
         for group, command, words in self.withdraw_reads():
             if command.write:
                 self.queue_read(group, command, words)
-        if self.reads.size:
+        if self.queued:
             self.counts_from = self.front.loop.time()
             self.front.proposer.propose_queued(self)
 
         self.late.clear()
         self._late_dues.keep(0)
         self.late_at = 0
-        self.input.drop_commands()
+        self.input.clear()
         self.transaction = None
         self.out = bytearray()
-        self.input.parser = Parser()
         self.front.forget(self)
 
     def release_socket(self, null_fd: int) -> None:
@@ -240,18 +237,17 @@ class Connection(Requester):
 
     def close_if_idle(self, since: float) -> None:
         """Disconnect a client that has neither sent nor read anything since this `Front.clock`."""
-        if self._is_behind():
+        if self._has_unread_output():
             if self.info.read_at < since:
                 self.abort()  # a clean close would wait for it to read
             return
 
-        is_busy = self.waiting or self.unconfirmed or self.input.held
         is_listening = self.is_subscribed() or self in self.front.monitors
-        if self.info.seen < since and not (is_busy or is_listening):
+        if self.info.seen < since and self.is_answered() and not is_listening:
             self.close()
             self.flush()
 
-    def _is_behind(self) -> bool:
+    def _has_unread_output(self) -> bool:
         """Whether output waits for the client. If so, `read_at` is when it last took some."""
         if self.transport is None or not self.unsent_bytes():
             self.info.read_bytes = -1
@@ -265,22 +261,20 @@ class Connection(Requester):
     # Commands
 
     def count_input(self, size: int) -> None:
-        """Account for `size` new bytes, and reset the gate's deadline unless a command is held.
+        """Account for `size` new bytes, and reset the gate's deadline unless a command waits there.
 
         That deadline limits how long the gate lets a command wait. With 0, the next wait gets its
-        full time. A held command must keep its deadline, or further input would prolong its wait.
+        full time. A waiting command must keep its deadline, or further input would prolong it.
         """
         self.front.stats.bytes_in += size
-        self.input.unanswered_bytes = self.input.unanswered_bytes + size if self.waiting else size
         self.info.seen = self.front.clock
-        if not self.input.is_held:
+        if self.state.wait is not GATE:
             self.caller.deadline = 0.0
 
-    def hold(self) -> None:
-        """Take the current command to the gate again later."""
-        self.input.is_held = True
-        self.front.held[self] = None
-        self.front.retry_later()
+    def run_reads(self) -> None:
+        """Run the queued reads whose turn has come, unless the client has to read first."""
+        if self.queued and not self.state.is_behind:
+            self.front.reader.run_reads(self)
 
     def run_alone(self, command: BoundCommand, words: list[str]) -> None:
         """Run a command that is neither a read nor a write, such as AUTH, INFO or a blocking one.
@@ -309,42 +303,26 @@ class Connection(Requester):
         elif value.done():
             self.reply(value.value, command)
         else:
-            self.block()
-            if isinstance(value, ParkedReply):
-                self.parked = value
-                value.expect_connection()  # its strings need not be decoded for Python
+            parked = value if isinstance(value, ParkedReply) else None
+            self.block(parked)
+            if parked is not None:
+                parked.expect_connection()  # its strings need not be decoded for Python
                 if self._expects_single_server():
-                    value.outlast_outages()  # wait on, instead of failing with CLUSTERDOWN
+                    parked.outlast_outages()  # wait on, instead of failing with CLUSTERDOWN
             call_soon = self.front.loop.call_soon_threadsafe
             value.add_serving_callback(lambda done: call_soon(self.unblock, done.value, command))
 
     def _update_reading(self) -> None:
-        """Stop reading from the socket while commands wait for the node.
-
-        Keep reading while they wait for the client or for a key. A client may write a whole
-        pipeline before it reads, and we must notice when a waiting client disconnects.
-        """
+        """Pause or resume reading from the socket, as the state asks."""
         transport = self.transport
-        if transport is None or self.closing:
+        if transport is None or not self.state.is_open:
             return
-
-        full = self.front.proposer.flow.is_full
-        if full:
-            self.front.held[self] = None  # `front.resume` wakes us when there is room
-        want = not (
-            self.input.has_commands()
-            or self.blocked
-            or self.writing_paused
-            or full
-            or (self.waiting > 0 and self.input.unanswered_bytes > bounds.unanswered_bytes_max)
+        wants_input = self.state.wants_input(
+            self.caller.is_authenticated, self.input.parser.pending
         )
-        # Only a client that has logged in may pile up input without reading its answers.
-        if self.parked is not None or (self.writing_paused and self.caller.is_authenticated):
-            want = True
-
-        if want != self.input.is_reading:
-            self.input.is_reading = want
-            if want:
+        if wants_input != self.is_reading:
+            self.is_reading = wants_input
+            if wants_input:
                 transport.resume_reading()
             else:
                 transport.pause_reading()
@@ -364,21 +342,17 @@ class Connection(Requester):
 
     # Answers
 
-    def pause_writing(self) -> None:
-        """Produce no more answers until the client has read some."""
-        self.writing_paused = True
-
     def resume_writing(self) -> None:
-        """Go on after `pause_writing`. The pause does not count toward any time limit."""
-        self.writing_paused = False
+        """Go on, since the client has caught up. The pause does not count toward any time limit."""
+        self.state.catch_up()
         self.counts_from = self.front.loop.time()
         self.flush_replies()
 
     def deliver(self, value: object, source: object) -> None:
         """Encode the answer to the oldest unanswered command, and the late answers behind it."""
         self.answered += 1
-        is_plain = _is_plain(value)
-        if not is_plain or self.mute or self.closing or self.wants_details or self.is_packed:
+        is_special = self.mute or self.wants_details or self.is_packed or self.transport is None
+        if is_special or not _is_plain(value):
             self.emit(value, source)
         else:
             encode_into(self.out, value, self.proto, source)
@@ -404,7 +378,7 @@ class Connection(Requester):
         if self.transport is None:  # aborted, but `detach` has not run yet
             self.out = bytearray()
             return
-        if self.writing_paused:
+        if self.state.is_behind:
             unread += self.transport.get_write_buffer_size()
         if unread > self.front.subscriber_bytes_max:
             self.cut()
@@ -413,14 +387,19 @@ class Connection(Requester):
             self.front.flush_soon()  # a read can cause messages, too
 
     def proceed(self) -> None:
-        """Send the answers, and resume held commands."""
-        if self.transport is None:
+        """Pass the answers on, and resume the commands that had to wait."""
+        if self.transport is None or self._dispatch is None:
             return
-        if self.reads.size and not self.writing_paused:
-            self.front.reader.run_reads(self)
-        # The dispatcher flushes too, when it has finished.
-        if (self.input.has_commands() or not self.input.is_reading) and self._dispatch is not None:
-            self._dispatch()
+        self.run_reads()
+        if self.state.wait is NOTHING and not self.input.has_commands():
+            self.flush_soon()
+        else:
+            self._dispatch()  # this ends with `flush_soon` too
+
+    def flush_soon(self) -> None:
+        """Have `flush` called by the end of this turn."""
+        if self.out:
+            self.front.output.add(self)
         else:
             self.flush()
 
@@ -434,14 +413,15 @@ class Connection(Requester):
 
         # The client has closed its sending side. It gets its remaining answers, but a blocked
         # command is cancelled, since it could take an element for a client that is gone.
-        if self.input.has_ended:
-            if self.parked is not None:
+        state = self.state
+        if state.has_ended:
+            if state.parked is not None:
                 self.close()
-                self.parked.leave(NO_REPLY)
+                state.parked.leave(NO_REPLY)
             elif not self.input.has_commands():
                 self.close()
 
-        if not self.closing:
+        if state.is_open:
             self._update_reading()
         elif self._may_close():
             transport.close()
@@ -451,14 +431,12 @@ class Connection(Requester):
         if len(self.out) < SMALL_OUTPUT_BYTES:
             self._update_reading()
         else:
-            self.flush()
+            self.flush_soon()
 
     def _may_close(self) -> bool:
-        """Whether all commands are answered, and `close_after_input` has no reason to wait."""
-        is_discarding = self.input.is_reading and (
-            self.writing_paused or self.input.discard_bytes > 0
-        )
-        return not (self.waiting or self.unconfirmed or is_discarding)
+        """Whether all commands are answered, and the client is not sending any more."""
+        is_sending = self.is_reading and self.state.awaits_input()
+        return not (self.waiting or self.unconfirmed or is_sending)
 
     def _send_at_once(self, transport: Transport) -> bool:
         """Write `out` straight to the socket, which saves the transport's overhead.
@@ -470,7 +448,7 @@ class Connection(Requester):
         if (
             self._fd < 0
             or self.socket is None
-            or self.closing
+            or not self.state.is_open
             or self.front.reader.holder is not None
         ):
             return False
@@ -486,7 +464,8 @@ class Connection(Requester):
     def _send(self, transport: Transport) -> bool:
         """Write `out`, or hold it back. Returns True if this ended the connection."""
         is_small = len(self.out) < SMALL_OUTPUT_BYTES
-        if is_small and self.writing_paused and not (self.closing or self.input.has_ended):
+        state = self.state
+        if is_small and state.is_behind and state.is_open and not state.has_ended:
             return False  # each queued write costs the transport hundreds of bytes
 
         out: bytes | bytearray
@@ -503,7 +482,7 @@ class Connection(Requester):
             self.unconfirmed += 1
             return False
 
-        is_last = self.closing and self._may_close()
+        is_last = not state.is_open and self._may_close()
         if is_last and self.socket is not None and self.socket.family != socket.AF_UNIX:
             # Send the last answer and the FIN in one packet. Otherwise the client might send
             # another command in between, and could not know whether it ran.
@@ -514,7 +493,7 @@ class Connection(Requester):
             transport.close()
             return True
 
-        if not self.writing_paused:
+        if not state.is_behind:
             return False
         if front.limits.is_exceeded(self):
             self.cut()
@@ -616,29 +595,26 @@ class Connection(Requester):
     def abort(self) -> None:
         """Close at once, and drop all unsent answers."""
         self.out = bytearray()
-        self.closing = True
+        self.state.closed()
         if self.transport is not None:
             self.transport.abort()
             self.transport = None
 
     def close(self) -> None:
         """Take no more commands; the answers that are still due are written first."""
-        self.input.discard_bytes = 0
-        if not self.closing:
-            self.closing = True
-            self.input.drop_commands()
-            if self.transport is not None and self.input.is_reading:
-                self.input.is_reading = False
-                self.transport.pause_reading()
+        self.state.begin_closing()
+        self.input.clear()
+        if self.transport is not None and self.is_reading:
+            self.is_reading = False
+            self.transport.pause_reading()
 
     def close_after_input(self, discard_bytes: int = 0) -> None:
         """Like `close`, but keep reading, so that a client which is still sending gets its error.
 
         The socket stays open while output is paused, and for at least `discard_bytes` more input.
         """
-        self.closing = True
-        self.input.drop_commands()
-        self.input.discard_bytes = discard_bytes
+        self.state.begin_discarding(discard_bytes)
+        self.input.clear()
 
     def close_now(self) -> None:
         """Write the answers that exist, and close without waiting for any others."""
@@ -650,11 +626,11 @@ class Connection(Requester):
     def crowded(self) -> bool:
         """Flush, and return whether the client must read before more is produced."""
         self.flush()
-        return self.writing_paused
+        return self.state.is_behind
 
-    def block(self) -> None:
+    def block(self, parked: ParkedReply | None = None) -> None:
         """Hold back further commands until `unblock` answers the current one."""
-        self.blocked = True
+        self.state.block(parked)
         self.expect(1)
 
     def unblock(self, value: object, source: object) -> None:
@@ -662,12 +638,11 @@ class Connection(Requester):
         # If an outage ends a parked command, close without a reply; see "Outages" above. A lost
         # connection also says all that UNCERTAIN would, in a way that every library knows.
         is_lost = isinstance(value, Uncertain) and self._expects_single_server()
-        if self.parked is not None and (is_lost or self._is_outage(value)):
+        if self.state.parked is not None and (is_lost or self._is_outage(value)):
             self.mute = REPLY_OFF
             self.close()
 
-        self.blocked = False
-        self.parked = None
+        self.state.unblock()
         self.add_reply(value, source)
         self.flush_replies()
 

@@ -358,7 +358,7 @@ def describe(connection: Connection) -> str:
         flags += "O"
     if subscriber is not None:
         flags += "P"
-    if connection.parked is not None:
+    if connection.state.parked is not None:
         flags += "b"
     flags += tracking.flags_of(connection)
 
@@ -520,11 +520,11 @@ def client_unblock(connection: Connection, words: Words) -> int:
     reason = words[3].upper() if len(words) == 4 else "TIMEOUT"
     if reason not in ("TIMEOUT", "ERROR"):
         raise CommandError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
-    if other is None or other.parked is None or other.parked.done():
+    if other is None or other.state.parked is None or other.state.parked.done():
         return 0
     error = Unblocked("client unblocked via CLIENT UNBLOCK")
     # `otherwise` is the blocked command's answer on a timeout.
-    other.parked.dismiss(error if reason == "ERROR" else other.parked.otherwise)
+    other.state.parked.dismiss(error if reason == "ERROR" else other.state.parked.otherwise)
     return 1
 
 

@@ -1,5 +1,6 @@
 cimport cython
 
+from pyraft_fast._server.dispatch.output cimport OutputStage
 from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast._server.reads.queue cimport ReadQueue
 from pyraft_fast._server.writes.propose cimport Proposer
@@ -26,7 +27,9 @@ cdef class Front:
     cdef public object dispatch_table
     cdef public Reader reader
     cdef public ReadQueue read_queue
+    cdef readonly OutputStage output
     cdef long long _last_heard
+    cdef bint _is_alone, _sends_batch, _asks_round
     cdef public object host
     cdef public Gate gate
     cdef public Proposer proposer
@@ -38,7 +41,7 @@ cdef class Front:
     cdef public object limits
     cdef public Py_ssize_t subscriber_bytes_max
     cdef public object translate
-    cdef public dict held
+    cdef readonly dict held
     cdef public dict monitors
     cdef public dict promised
     cdef public Stats stats
@@ -48,5 +51,5 @@ cdef class Front:
     cdef public object _ids
     cdef public object members
 
-    @cython.locals(was_last=bint)
-    cdef bint hear(self, long long sender_id) noexcept
+    cdef begin_input(self, long long sender_id)
+    cdef end_input(self)

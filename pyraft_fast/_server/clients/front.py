@@ -86,15 +86,16 @@ class Front:
         self.gate = reader.gate
         self.proposer = reader.proposer
         self.read_queue = reader.read_queue
+        self.output = reader.output
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
         self.calls = CallQueue(loop, dispatch_table, reader, self.retry_later)
 
         self.clients: dict[int, Client] = {}  # by id; see also `connection.connections_of`
         self.workers: dict[WorkerClient, None] = {}  # a web server's other workers
-        self.held: dict[Client, None] = {}  # by the gate, or because the proposer is full
+        self.held: dict[Client, None] = {}  # see `hold`
         self.monitors: dict[Client, None] = {}
         self.promised: dict[Key, int] = {}  # by key: blocked commands whose pop is in flight
-        self.translate: Callable[[list[list[str]]], None] | None = None  # for `rename-command`
+        self.translate: Callable[[list[str]], None] | None = None  # for `rename-command`
         self.members = members
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch, dispatch_table.executor.secrets)
@@ -102,7 +103,12 @@ class Front:
         self.is_cut_off = False  # from the majority, for so long that clients were sent away
         self.clock = loop.time()  # advances once a second
         self._ids = last_id
-        self._last_heard = 0  # the id of the sender of the latest input
+
+        # These describe the latest input; see `begin_input`.
+        self._last_heard = 0
+        self._is_alone = False
+        self._sends_batch = False
+        self._asks_round = False
 
         self.clients_max = CLIENTS_MAX
         self.limits = BufferLimits(loop)
@@ -137,14 +143,34 @@ class Front:
         self.clients[self._ids] = client
         return self._ids
 
-    def hear(self, sender_id: int) -> bool:
-        """Record input from a sender. Returns whether the previous input came from it too.
+    def begin_input(self, sender_id: int) -> None:
+        """Call before the commands of one input are dispatched, and `end_input` afterwards.
 
-        Such a sender is probably the only active one, so its batch need not wait for others.
+        If the previous input came from this sender too, it is probably the only active one. No
+        other is then likely to share its batch, its round or the output stage. So `end_input` sends
+        those right away, instead of the loop at the end of the turn.
         """
-        was_last = self._last_heard == sender_id
+        self._is_alone = self._last_heard == sender_id
         self._last_heard = sender_id
-        return was_last
+        if self._is_alone:
+            self.output.take_turn()
+            # A delegated proposer is on loan to the program's threads, and we leave it there.
+            self._sends_batch = not self.proposer.is_delegated and self.proposer.take_turn()
+            self._asks_round = self.read_queue.take_turn()
+
+    def end_input(self) -> None:
+        """See `begin_input`."""
+        if not self._is_alone:
+            return
+        self.output.end_turn()
+        if self._sends_batch:
+            self.proposer.end_turn()
+        if self._asks_round:
+            self.read_queue.end_turn()
+
+    def hold(self, client: Client) -> None:
+        """Have `resume` wake a client that waits for the gate or the proposer."""
+        self.held[client] = None
 
     def count_refusal(self) -> None:
         """Count a client that came when the node was full, and warn of the first one."""

@@ -300,7 +300,7 @@ class Permissions:
         ):
             self._close(connection)
 
-        parked = connection.parked
+        parked = connection.state.parked
         if parked is not None and parked.cmd:  # the words of the waiting command
             denial = self._denial(user, [as_text(word) for word in parked.cmd])
             if denial is not None:
@@ -322,7 +322,7 @@ class Permissions:
 
 def _finish_closing(connection: Connection) -> None:
     """Close a client after its pending replies, or at once if it is in a waiting command."""
-    if connection.parked is not None:
+    if connection.state.parked is not None:
         connection.abort()
     else:
         connection.flush()

@@ -71,7 +71,7 @@ def replconf(connection: Connection, words: Words) -> Reply:
 )
 def sync(connection: Connection, words: Words) -> Export:
     clients = connections_of(connection.front).values()
-    if sum(isinstance(client.parked, Export) for client in clients) >= BACKUPS_MAX:
+    if sum(isinstance(client.state.parked, Export) for client in clients) >= BACKUPS_MAX:
         raise TryAgain(f"this node is already sending {BACKUPS_MAX} RDB files")
     return Export(connection)
 
@@ -127,7 +127,6 @@ class Export(ParkedReply):
         self._connection.emit(RawReply(piece))
         if not piece:
             self.leave(NO_REPLY)
-        # `crowded` flushes the output, and then returns `writing_paused`.
         elif self._connection.crowded() and not self.done():
             self._loop.remove_reader(pipe)
             self._resume(pipe, self._loop.time() + IDLE_SECONDS)
@@ -136,7 +135,7 @@ class Export(ParkedReply):
         """Poll until the client has read enough to go on, or disconnect it at `deadline`."""
         if self.done():
             return
-        if not self._connection.writing_paused:
+        if not self._connection.state.is_behind:
             self._loop.add_reader(pipe, self._forward, pipe)
         elif self._loop.time() < deadline:
             self._loop.call_later(POLL_SECONDS, self._resume, pipe, deadline)

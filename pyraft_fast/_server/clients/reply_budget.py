@@ -23,10 +23,7 @@ ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a one-argument write 
 
 
 class ReplyBudget:
-    """The budget of one connection, which its methods get as `requester`.
-
-    `requester.queued_count` is the number of its reads that wait for a round.
-    """
+    """The budget of one connection, which its methods get as `requester`."""
 
     def __init__(self, host: Host, proposer: Proposer) -> None:
         self._host = host
@@ -41,7 +38,7 @@ class ReplyBudget:
         The write would make those reads piggyback. They could then no longer wait for the client
         either, so only a limited number may do so in each batch.
         """
-        if requester.queued_count and requester.queued_count > self._proposer.piggybacks_left(
+        if requester.queued_reads and requester.queued_reads > self._proposer.piggybacks_left(
             requester
         ):
             return False
@@ -88,7 +85,7 @@ class ReplyBudget:
         if not writes:  # it runs as a read, which can wait for the client
             return True
 
-        if requester.queued_count + len(commands) - writes > self._proposer.piggybacks_left(
+        if requester.queued_reads + len(commands) - writes > self._proposer.piggybacks_left(
             requester
         ):
             return False

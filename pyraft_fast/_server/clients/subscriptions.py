@@ -176,7 +176,7 @@ def _pipelined_subscriptions(connection: Connection) -> list[Words]:
 
     # Restricted users get no such shortcut. A subscription that is denied here would go to the gate
     # again from the dispatcher, and appear twice in ACL LOG.
-    return [] if caller.is_restricted else connection.input.pop_held_while(is_subscription)
+    return [] if caller.is_restricted else connection.input.pop_while(is_subscription)
 
 
 def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -> None:

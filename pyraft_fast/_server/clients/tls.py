@@ -63,6 +63,6 @@ class SecuredStream(Tunnel):
 
         if size:
             with fatal_errors():
-                dispatcher.handle_input(size)
+                dispatcher.input_arrived(size)
         if count == 0:  # the client has ended the stream
             self._end()

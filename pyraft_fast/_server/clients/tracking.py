@@ -125,7 +125,7 @@ class TrackedClient:
     def _send(self, message: PubSubMessage) -> None:
         """Send a message to the client itself, behind the answer of an unfinished EXEC."""
         connection = self.connection
-        if connection.blocked and self.read_in_transaction:
+        if connection.state.is_blocked and self.read_in_transaction:
             DeferredMessage(connection, message).wake(connection.front.proposer.senders_to_flush)
             connection.front.flush_soon()
         else:
@@ -197,7 +197,7 @@ class TrackingTable(Requester):
         """Record that a client has read these keys."""
         # A tracking client's EXEC always blocks its connection until it is answered. So a read that
         # runs while the connection is blocked is taken to be part of a transaction.
-        client.read_in_transaction = client.connection.blocked
+        client.read_in_transaction = client.connection.state.is_blocked
         for key in keys:
             readers = self._readers.setdefault(key, {})
             if client.connection.id not in readers:

@@ -10,6 +10,7 @@ from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller
 
 cdef Bounds bounds
+cdef object NOTHING
 cdef Py_ssize_t BATCH_COMMANDS_MAX, COMMAND_BYTES_MAX, WORD_BYTES
 cdef object QUEUED, WAIT, Wait
 
@@ -34,11 +35,11 @@ cdef class Transaction(Requester):
     cdef public object slot
     cdef bint _all_have_keys
 
-    cpdef bint accept(self, Connection connection, BoundCommand command, list words) except -1
+    cpdef accept(self, Connection connection, BoundCommand command, list words)
     @cython.locals(size=Py_ssize_t, nbytes=Py_ssize_t)
     cdef _add(self, BoundCommand command, list words)
     @cython.locals(command=BoundCommand, writes=bint, is_watched=bint)
-    cdef bint _exec(self) except -1
+    cdef _exec(self)
     @cython.locals(budget=ReplyBudget)
     cdef bint _may_pipeline(self) except -1
     @cython.locals(caller=Caller, command=BoundCommand, at=Py_ssize_t)

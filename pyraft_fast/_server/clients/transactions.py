@@ -48,6 +48,7 @@ from pyraft_fast._native._resp import begin_array, encode_into, encoded_reply
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_state import WORD_BYTES
 from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.connection_state import NOTHING, WaitReason
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats
@@ -105,10 +106,10 @@ class Transaction(Requester):
         self._all_have_keys = False
         self.connection.caller.is_queueing = True
 
-    def accept(self, connection: Connection, command: BoundCommand, words: list[str]) -> bool:
+    def accept(self, connection: Connection, command: BoundCommand, words: list[str]) -> WaitReason:
         """Queue a command that the gate has admitted, or run it if it is one like EXEC or DISCARD.
 
-        Returns False if it has to wait, in which case the dispatcher offers it again later.
+        Returns what it has to wait for, in which case the dispatcher offers it again later.
         """
         try:
             if command.connection and command.name == "exec":
@@ -117,13 +118,13 @@ class Transaction(Requester):
                 self._add(command.whole, words)  # no command waits inside a transaction
                 connection.reply(QUEUED)
             elif connection.waiting:
-                return False
+                return WaitReason.ANSWERS
             else:
                 connection.run_alone(command, words)
         except RaftException as error:
             self.is_broken = True
             connection.reply(error)
-        return True
+        return NOTHING
 
     def _add(self, command: BoundCommand, words: list[Any]) -> None:
         """Queue a command. Raises RaftException if it is not allowed here, or exceeds a limit."""
@@ -180,25 +181,24 @@ class Transaction(Requester):
 
         return command.as_read(enter)
 
-    def _exec(self) -> bool:
-        """Start or refuse the transaction. Returns False if EXEC must be offered again later."""
+    def _exec(self) -> WaitReason:
+        """Start or refuse the transaction, or return what it has to wait for."""
         connection = self.connection
         front = self._front
         is_watched = connection in connection.watching.by_client
         self._is_pipelined = not is_watched and self._may_pipeline()
         if connection.waiting and not self._is_pipelined:
-            return False
+            return WaitReason.ANSWERS
         verdict = self._admit_again()
         if verdict is WAIT or (verdict is None and front.proposer.flow.is_full):
             connection.caller.is_queueing = True
-            connection.hold()
-            return False
+            return WaitReason.GATE if verdict is WAIT else WaitReason.PROPOSER
 
         connection.transaction = None
         watched = connection.watching.leave(connection) if is_watched else None
         if verdict is not None or not (self.commands or watched):
             connection.reply([] if verdict is None else verdict)
-            return True
+            return NOTHING
 
         writes = False  # the gate may have replaced some by their errors
         for command, sent in self.commands:
@@ -222,13 +222,13 @@ class Transaction(Requester):
             front.reader.read(self, _exec_command(1), exec_words(self))
             if not self.waiting:  # it needed no round, and has run already
                 connection.reply(self._reply())
-                return True
+                return NOTHING
             connection.expect(1)
 
         if not self._is_pipelined:
             self._is_awaited = True
-            connection.blocked = True
-        return True
+            connection.state.block()
+        return NOTHING
 
     def _must_be_one_command(self) -> bool:
         """Whether a transaction without WATCH has to be logged like one with it, to stay atomic."""
@@ -365,8 +365,7 @@ class Transaction(Requester):
 
     def proceed(self) -> None:
         """Answer EXEC when the last command is answered."""
-        # `reads` holds the one read of a read-only transaction while that waits for its round.
-        if self.reads.size:
+        if self.queued:  # the one read of a read-only transaction, which has waited for its round
             self._front.reader.run_reads(self)
         if self._is_awaited and not self.waiting:
             self._is_awaited = False

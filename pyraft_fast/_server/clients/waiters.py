@@ -488,7 +488,9 @@ class Waits:
         """
         clients = connections_of(self._front).values()
         blocked = [
-            (client, client.parked) for client in clients if isinstance(client.parked, Waiter)
+            (client, client.state.parked)
+            for client in clients
+            if isinstance(client.state.parked, Waiter)
         ]
         for client, waiter in blocked:
             client.close()

@@ -20,7 +20,6 @@ cdef class WorkerConnection(Requester):
     cdef list _replies
     cdef readonly int fd
 
-    @cython.locals(front=Front, is_alone=bint, sends=bint, asks=bint)
     cdef _receive(self, bytes data)
     @cython.locals(call=WorkerCall)
     cdef _take(self, list message)

@@ -179,22 +179,11 @@ class WorkerConnection(Requester):
     def _receive(self, data: bytes) -> None:
         if self._transport is None:
             return
-        front = self._front
-        # If no other sender was heard in between, none is likely to share the batch or the round.
-        # So we send those right away: `take_turn` returns True if calling `end_turn` is up to us.
-        # A *delegated* proposer is on loan to the program's threads, and we leave it there.
-        is_alone = front.hear(-self.fd)  # the ids of clients are positive
-        sends = is_alone and not front.proposer.is_delegated and front.proposer.take_turn()
-        asks = is_alone and front.read_queue.take_turn()
-        try:
-            for message in self._reader.feed(data):
-                self._take(message)
-            self._settle()
-        finally:
-            if sends:
-                front.proposer.end_turn()
-            if asks:
-                front.read_queue.end_turn()
+        self._front.begin_input(-self.fd)  # the ids of clients are positive
+        for message in self._reader.feed(data):
+            self._take(message)
+        self._settle()
+        self._front.end_input()
 
     def _take(self, message: list[Any]) -> None:
         """Handle one message: a new call, or a change of interest in an earlier one."""
@@ -267,13 +256,16 @@ class WorkerConnection(Requester):
         return pack_plain([RESP, call.number, reply])
 
     def proceed(self) -> None:
+        self._front.output.add(self)
+
+    def flush(self) -> None:
         if self._replies and self._transport is not None:
             replies, self._replies = self._replies, []
             self._transport.write(frame_of(replies))
 
     def close(self) -> None:
         """Send the last answers, and disconnect."""
-        self.proceed()
+        self.flush()
         if self._transport is not None:
             self._transport.close()
             self._transport = None

@@ -20,6 +20,7 @@ two finish at different times, yet a sender must get its replies in the order of
 
     requester       one sender's unanswered commands
     rounds          the groups of reads that share a round
+    output          the clients whose replies are ready to be sent
 
 All of this runs in the serving thread. Other threads may only look up commands, or change a handler
 table, which clears the caches.

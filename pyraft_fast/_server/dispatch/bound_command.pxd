@@ -24,8 +24,9 @@ cdef class BoundCommand(Signature):
     cdef public BoundCommand whole
     cdef public object waits_if
     cdef public object is_long
+    cdef public object quick_if
     cdef public object find_inner
-    cdef readonly bint has_subcommands, has_price
+    cdef readonly bint has_subcommands, has_price, is_machine, is_quick
 
     @cython.locals(inner=BoundCommand)
     cpdef CommandStats stats_for(self, words)

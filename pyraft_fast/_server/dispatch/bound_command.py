@@ -62,6 +62,7 @@ class BoundCommand(Signature):
         self.connection = False
         self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
+        self.is_machine = False
         self.is_built_in = False  # True for a logged command that runs only our own code
 
         # A *no-op* is a write that would change nothing, such as SETNX of an existing key. This
@@ -85,6 +86,9 @@ class BoundCommand(Signature):
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
 
         self.is_long: Callable[[Any], bool] | None = None  # which reads take several turns
+        # A quick command may run while other clients' replies are staged.
+        self.is_quick = False
+        self.quick_if: Callable[[Any], bool] | None = None  # which calls are quick, if not all
         self.has_subcommands = False
         self.has_price = False  # True if its spec can estimate its work from the data
         # For RAFT.ONCE, it finds the wrapped command by its name.
@@ -95,6 +99,10 @@ class BoundCommand(Signature):
         Signature.follow(self, spec)
         self.has_subcommands = bool(spec.subcommands)
         self.has_price = spec.price is not None
+        self.is_machine = spec.source is Source.MACHINE
+        # A write only joins a batch, or checks whether it would change anything.
+        is_short = spec.fast or (self.write and not self.has_price)
+        self.is_quick = is_short and not self.runs_program
 
     def chosen_by(self, words: Words) -> BoundCommand:
         """The command that runs these words: XREAD without BLOCK, for example, is a plain read."""

@@ -1,22 +1,22 @@
 """Keeps one sender's commands in order, from their admission to their replies.
 
-Suppose a client sends `SET a 1` and `GET a`, and a moment later `GET b`:
+Suppose a client sends `SET a 1` and `GET a`, and a moment later `GET b` and `GET c`:
 
-    SET a 1   joins the open batch of writes                    `wrote`
-    GET a     piggybacks: it runs when that batch is applied    `piggybacked`
-    GET b     is queued for a round, as the batch has left      `queue_read`
+    SET a 1         joins the open batch of writes                    `wrote`
+    GET a           piggybacks: it runs when that batch is applied    `piggybacked`
+    GET b, GET c    are queued for a round, as the batch has left     `queue_read`
 
-The round may be confirmed first, but `GET b` runs only when the other two are answered
+The round may be confirmed first, but `GET b` runs only when the first two are answered
 (`may_read`). So each reply belongs to the oldest unanswered command, and counters are enough to
 keep the order. Only this class changes them.
 
 `add_reply` merely stores a reply, since it is called in the middle of a log entry. `wake` puts the
-requester on a list, and at the end of the turn `flush_replies` sends all of its replies together.
+requester on a list, and at the end of the turn `flush_replies` passes all of its replies on.
 """
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._queues import Queue
@@ -24,9 +24,35 @@ from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast.errors import RaftException
 
 EVER: Final = float("-inf")  # earlier than any time
-Reads: TypeAlias = "Queue[tuple[Any, BoundCommand, Any]]"  # (group, command, words)
+
+
+class ReadRun:
+    """Consecutive reads of one requester that share a `ReadGroup`, and so may run together.
+
+    A write that is likely to change nothing travels as a read too. Reads of machines have runs of
+    their own, because the event loop is hidden while they run.
+    """
+
+    group: Any
+    is_for_machines: bool
+    commands: list[BoundCommand]
+    words: list[Words]  # of each command
+    done: int  # the commands before this position have run
+
+
+def read_run(group: Any, command: BoundCommand, words: Words) -> ReadRun:
+    """A run of one read. In compiled code, this is cheaper than a constructor."""
+    run = ReadRun.__new__(ReadRun)
+    run.group = group
+    run.is_for_machines = command.is_machine
+    run.commands = [command]
+    run.words = [words]
+    run.done = 0
+    return run
+
+
 # This shared queue always stays empty. Most calls and transactions never need one of their own.
-NO_READS: Final[Reads] = Queue()
+NO_RUNS: Final[Queue[ReadRun]] = Queue()
 
 
 class Requester:
@@ -38,9 +64,11 @@ class Requester:
     def _init_requester(self) -> None:
         """Set the fields. Compiled subclasses can call this far more cheaply than `__init__`."""
         self.waiting = 0  # commands without an answer
-        self.reads: Reads = NO_READS  # the newest of them, which wait for a round
-        self.queued_count = 0  # the commands in `reads`, where one item may be a transaction
-        self.noop_writes = 0  # the writes among `reads`, which are expected to change nothing
+        self.queued = 0  # the newest of them, which are in `runs`
+        self.runs = NO_RUNS
+        self._last_run: ReadRun | None = None
+        self.queued_reads = 0  # like `queued`, but a transaction counts as all its commands
+        self.noop_writes = 0  # the queued writes, which are expected to change nothing
         self.batch_serial = -1  # the proposer's number for the batch with its newest write
         self.piggybacks = 0  # its reads in that batch
         self.needs_flush = False  # it is in the list of senders to flush
@@ -50,7 +78,6 @@ class Requester:
         self.counts_from = EVER
         self.read_mode: Any = None  # its read level
         self.out = bytearray()  # encoded replies that have not been sent yet
-        self.writing_paused = False  # its client must read before more is produced
 
     def expect(self, count: int) -> None:
         """Expect `count` more answers."""
@@ -74,29 +101,52 @@ class Requester:
 
     def queue_read(self, group: Any, command: BoundCommand, words: Words) -> None:
         """Queue a read, or a write that is likely to change nothing, for the round of `group`."""
-        if self.reads is NO_READS:
-            self.reads = Queue()
-        self.reads.append((group, command, words))
-        self.queued_count += command.read_count
+        run = self._last_run
+        if run is not None and run.group is group and run.is_for_machines == command.is_machine:
+            run.commands.append(command)
+            run.words.append(words)
+        else:
+            if self.runs is NO_RUNS:
+                self.runs = Queue()
+            self._last_run = read_run(group, command, words)
+            self.runs.append(self._last_run)
+
+        self.queued += 1
+        self.queued_reads += command.read_count
         self.noop_writes += command.write
         self.waiting += 1
 
     def may_read(self) -> bool:
-        """Whether every command before the queued reads is answered."""
-        return self.waiting == self.reads.size
+        """Whether some reads are queued, and every command before them is answered."""
+        return 0 < self.queued == self.waiting
 
-    def pop_read(self, command: BoundCommand) -> None:
-        """Remove the oldest queued read. The caller runs it, and then calls `add_reply`."""
-        self.reads.popleft()
-        self.queued_count -= command.read_count
+    def pop_read(self, run: ReadRun, command: BoundCommand) -> None:
+        """Remove the oldest queued read, from the oldest run. The caller then calls `add_reply`."""
+        self.queued -= 1
+        self.queued_reads -= command.read_count
         self.noop_writes -= command.write
 
-    def withdraw_reads(self) -> Reads:
-        """Remove and return the queued reads, as if they had not been sent yet."""
-        reads = self.reads
-        self.reads = NO_READS
-        self.waiting -= reads.size
-        self.queued_count = 0
+        run.done += 1
+        if run.done == len(run.commands):
+            self.runs.popleft()
+            if run is self._last_run:
+                self._last_run = None
+
+    def withdraw_reads(self) -> Queue[tuple[Any, BoundCommand, Any]]:
+        """Remove the queued reads, as if they had not been sent yet.
+
+        Returns each as the arguments of `queue_read`.
+        """
+        reads: Queue[tuple[Any, BoundCommand, Any]] = Queue()
+        while self.runs.size:
+            run = self.runs.popleft()
+            for position in range(run.done, len(run.commands)):
+                reads.append((run.group, run.commands[position], run.words[position]))
+
+        self._last_run = None
+        self.waiting -= self.queued
+        self.queued = 0
+        self.queued_reads = 0
         self.noop_writes = 0
         return reads
 
@@ -130,7 +180,10 @@ class Requester:
         """Store a reply. This must not start any command, because handlers may be running."""
 
     def proceed(self) -> None:
-        """Send the stored replies, and start the commands that were waiting for them."""
+        """Pass the stored replies on, and start the commands that were waiting for them."""
+
+    def flush(self) -> None:
+        """Write the stored replies to the socket now. `OutputStage` calls this."""
 
     def drop_replies(self, error: RaftException) -> None:
         """Discard the stored replies, which must not leave, as when this node's data are wrong."""

@@ -43,7 +43,7 @@ class ReadGroup:
         """Wake the requesters, so that they run these reads."""
         self.confirmed = True
         for requester in self.requesters:
-            if requester.reads.size:  # a later write may have pulled its reads into a batch
+            if requester.queued:  # a later write may have pulled its reads into a batch
                 requester.wake(senders_to_flush)
         self.requesters.clear()
 
@@ -73,7 +73,7 @@ class Barrier(Requester):
         self.queue_read(rounds.join(self), BoundCommand("catch up", fail, 0, 0, {}), ())
 
     def proceed(self) -> None:
-        error = self.reads.at(0)[0].error  # a queued read is (group, command, words)
+        error = self.runs.at(0).group.error
         self.future.set(True if error is None else error)
 
     def drop_replies(self, error: RaftException) -> None:

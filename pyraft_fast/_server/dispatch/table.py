@@ -287,6 +287,8 @@ class DispatchTable:
         command.route = self.router.route_of(spec)  # the gate's quick test of a call's slot
         if spec.is_long is not None:
             command.is_long = partial(spec.is_long, self._host.store.databases.at(target))
+        if spec.quick_if is not None and spec.is_built_in:
+            command.quick_if = partial(spec.quick_if, self._host.store.databases.at(target))
         if spec.logged:
             self._add_write_checks(command, spec, target)
         if spec.is_blocking:

@@ -192,7 +192,9 @@ class NodeService:
         """Start consensus. Clients are served once the data are loaded."""
         self._listener = listener
         self._others = others
-        self.loop.set_exception_handler(self._unhandled)
+        loop: Any = self.loop
+        loop.set_exception_handler(self._unhandled)
+        loop.run_first(self.shard.output.send)  # since any callback may be slow
         for name in self.shard.dispatch_table.hidden():
             self.host.log_warn(
                 f"handler {name!r} is never called by clients: {name} is a connection command; "

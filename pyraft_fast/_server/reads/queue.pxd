@@ -19,7 +19,9 @@ cdef class ReadQueue:
     cdef readonly long long _contexts
     cdef bint _turn_scheduled
 
+    @cython.locals(lease=tuple, is_sole_voter=bint)
     cdef bint _is_covered(self, bint needs_sole_voter) except -1
+    @cython.locals(now_ns=cython.longlong)
     cdef bint _use_lease(self, long long clock_ms, long long until_ms) except -1
     cdef _advance_clock(self, long long clock_ms)
     cpdef _begin(self, ReadGroup group)

@@ -168,7 +168,8 @@ class ReadQueue:
 
         The clock is read last. That proves that the lease was valid when we read its commit index.
         """
-        if self.steady_ns() >= until_ms * NS_PER_MS:
+        now_ns = self.steady_ns()
+        if now_ns >= until_ms * NS_PER_MS:
             return False
         self._advance_clock(clock_ms)
         return True

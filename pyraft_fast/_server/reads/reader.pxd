@@ -1,12 +1,12 @@
 cimport cython
 
 from pyraft_fast._native._ahead cimport warm_reads
-from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.bounds cimport Bounds
-from pyraft_fast._server.dispatch.requester cimport Requester
+from pyraft_fast._server.dispatch.output cimport OutputStage
+from pyraft_fast._server.dispatch.requester cimport ReadRun, Requester
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.queue cimport ReadQueue
-from pyraft_fast._server.dispatch.rounds cimport ReadMode, ReadGroup, Rounds, read_group
+from pyraft_fast._server.dispatch.rounds cimport ReadMode, ReadGroup, read_group
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch
 from pyraft_fast._commands.gate cimport Gate
@@ -22,6 +22,7 @@ cdef class Reader:
     cdef public ReadQueue read_queue
     cdef public Stopwatch stopwatch
     cdef public Gate gate
+    cdef readonly OutputStage output
     cdef public object holder
     cdef public bint alone
     cdef double _patient_until
@@ -33,22 +34,24 @@ cdef class Reader:
     cpdef read(self, Requester requester, BoundCommand command, words)
     @cython.locals(level=ReadMode)
     cdef ReadGroup join(self, Requester requester, BoundCommand command, words, ReadGroup group)
-    cdef ReadGroup run_joined(self, Requester requester, ReadGroup group)
-    @cython.locals(
-        group=ReadGroup, command=BoundCommand, warm=Py_ssize_t, stopwatch=Stopwatch,
-        began=cython.longlong, reads=Queue
-    )
+    @cython.locals(run=ReadRun, group=ReadGroup)
     cpdef run_reads(self, Requester requester)
-    cdef Py_ssize_t _prefetch(self, BoundCommand command, Queue reads) except -1
+    @cython.locals(hides_loop=bint)
+    cdef _execute(self, Requester requester, ReadRun run)
+    @cython.locals(
+        stopwatch=Stopwatch, output=OutputStage, group=ReadGroup, command=BoundCommand,
+        prefetched=Py_ssize_t, position=Py_ssize_t, began=cython.longlong,
+    )
+    cdef _answer_reads(self, Requester requester, ReadRun run)
+    cdef bint _is_quick_call(self, BoundCommand command, words) except -1
+    cdef Py_ssize_t _prefetch(self, BoundCommand command, ReadRun run) except -1
     cdef bint is_noop(self, Requester requester, BoundCommand command, words) except -1
-    @cython.locals(rounds=Rounds, own=ReadGroup)
+    @cython.locals(strict=ReadMode)
     cdef ReadGroup join_noop(
         self, Requester requester, BoundCommand command, words, ReadGroup group
     )
     cpdef bint write_noop(self, Requester requester, BoundCommand command, words) except -1
-    cdef bint _answer_noop(
-        self, Requester requester, ReadGroup group, BoundCommand command, words
-    ) except -1
+    cdef _answer_noop(self, BoundCommand command, words)
     cpdef sample_noop(self, BoundCommand command, words)
     cdef _try_noop(self, BoundCommand command, words)
 

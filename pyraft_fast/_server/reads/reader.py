@@ -1,18 +1,14 @@
 """Runs reads, and writes that change nothing, in order with their requester's other commands.
 
 A read that follows a write in the open batch *piggybacks* on that batch, and the applier runs it.
-`join` queues any other read in `requester.reads` as (group, command, words), where a *group* is the
-reads that share a round. Once the group is `confirmed`, the requester is woken and calls
-`run_reads`. A group that has timed out counts as confirmed too, and has an `error`.
-
-`requester.may_read()` says that all commands before its queued reads are answered. Its
-`batch_serial` equals `proposer.serial` while it has a write in the open batch. The store's
-`begin_read` sets the time by which expired keys are hidden.
+`join` adds any other read to its requester's `ReadRun`. Once the run's group is confirmed, the
+requester is woken and calls `run_reads`. The lock, the time and the prefetching of keys are then
+set up once for all of its reads. Each is still counted and timed by itself.
 
 A *no-op* is a write that would change nothing, such as SETNX on a lock that is taken. It can skip
-the log. It waits for a linearizable round like a read, and then the command's `noop` function
-computes its answer. If that returns NotImplemented, the write goes through the log after all, along
-with the commands behind it.
+the log. It travels like a linearizable read, and the command's `noop` function computes its answer.
+If that returns NotImplemented, the write goes through the log after all, along with the commands
+behind it.
 
 A wrong guess costs an extra round, so each command keeps a score. We sample its writes until 16 in
 a row were no-ops, and then treat all as no-ops. Each wrong guess cancels 16 right ones.
@@ -22,17 +18,18 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.gate import still_loading
 from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_reads
-from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import Stopwatch
-from pyraft_fast._server.dispatch.requester import Requester
-from pyraft_fast._server.dispatch.rounds import Barrier, ReadGroup, ReadMode, Rounds, read_group
+from pyraft_fast._server.dispatch.output import OutputStage
+from pyraft_fast._server.dispatch.requester import ReadRun, Requester
+from pyraft_fast._server.dispatch.rounds import Barrier, ReadGroup, ReadMode, read_group
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.writes.propose import Proposer
@@ -56,6 +53,7 @@ class Reader:
         proposer: Proposer,
         read_queue: ReadQueue,
         stopwatch: Stopwatch,
+        output: OutputStage,
         holder: HeldReplies | None = None,
     ) -> None:
         self.host = host
@@ -71,6 +69,7 @@ class Reader:
         self.proposer = proposer
         self.read_queue = read_queue
         self.stopwatch = stopwatch
+        self.output = output
         # In digest mode `all`, connections and calls leave their answers with the holder until a
         # majority has the same digest. The reader itself does not use it.
         self.holder = holder
@@ -150,8 +149,8 @@ class Reader:
         """Add a read to the open batch or to this turn's group, or run it at once."""
         if self.proposer.may_piggyback(requester):
             self.proposer.piggyback(requester, command, words)
-        else:
-            self.run_joined(requester, self.join(requester, command, words, None))
+        elif self.join(requester, command, words, None).confirmed:
+            self.run_reads(requester)
 
     def join(
         self, requester: Requester, command: BoundCommand, words: Words, group: ReadGroup | None
@@ -165,78 +164,89 @@ class Reader:
         requester.queue_read(group, command, words)
         return group
 
-    def run_joined(self, requester: Requester, group: ReadGroup | None) -> ReadGroup | None:
-        """Run reads that need no round. Returns `group` if the next read can still join it.
-
-        A confirmed group cannot be reused, since each later read must check again that the data are
-        current, for example that the lease still holds.
-        """
-        if group is None or not group.confirmed:
-            return group
-        if requester.reads.size and not requester.writing_paused and requester.may_read():
-            self.run_reads(requester)
-        return None
-
     def run_reads(self, requester: Requester) -> None:
-        """Execute the reads of a requester that are confirmed and next in order."""
-        reads = requester.reads
-        group = reads.at(0)[0]
-        if not group.confirmed or not requester.may_read():
-            return
+        """Execute the runs of a requester that are confirmed and next in order."""
+        while requester.may_read():
+            run: ReadRun = requester.runs.at(0)
+            group: ReadGroup = run.group
+            if not group.confirmed:
+                return
+            # A read that has failed already needs no data, so it does not wait for the load.
+            if group.error is None and self.gate.loading:
+                self.postponed.append(requester)
+                return
 
-        host = self.host
-        stopwatch = self.stopwatch
-        warm = 0  # upcoming reads whose keys are prefetched
+            self._execute(requester, run)
+            # Stop if the client does not take its replies as fast as we make them.
+            if len(requester.out) > bounds.output_bytes_pause and requester.crowded():
+                return
+
+    def _execute(self, requester: Requester, run: ReadRun) -> None:
+        """Set up what all reads of a run need, and answer some of them."""
+        # A machine's read would otherwise hide the loop itself, which takes system calls.
+        hides_loop = run.is_for_machines and len(run.commands) - run.done > 1
+        if hides_loop:
+            self.output.send()
+            running_loop.hidden.hide()
+
         self.reading = True
-        stopwatch.start()
         self._lock_data()
         try:
             self._begin_read(self.read_queue.clock_ms)
-            while reads.size:
-                group, command, words = reads.at(0)
-                if not group.confirmed:
-                    break
-                # A read that has failed already needs no data, so it does not wait for the load.
-                if group.error is None and self.gate.loading:
-                    self.postponed.append(requester)
-                    break
-
-                if warm == 0:
-                    warm = self._prefetch(command, reads)
-                warm -= 1
-
-                if not command.write:
-                    requester.pop_read(command)
-                    if group.error is None:
-                        began = stopwatch.begin(command.stats)
-                        value = command.perform(host, words)
-                        stopwatch.stop(command.stats, began, words, requester)
-                    else:
-                        value = group.error
-                        command.stats.fail(value)
-                    requester.add_reply(value, command)
-                elif not self._answer_noop(requester, group, command, words):
-                    # The write went into a batch after all, which has rebuilt the queue.
-                    reads = requester.reads
-                    warm = 0
-                    if not requester.may_read():
-                        break
-
-                # Stop if the client does not take its replies as fast as we make them.
-                if len(requester.out) > bounds.output_bytes_pause and requester.crowded():
-                    break
+            self.stopwatch.start()
+            self._answer_reads(requester, run)
         finally:
             self._unlock_data()
             self.reading = False
+            if hides_loop:
+                running_loop.hidden.restore()
 
-    def _prefetch(self, command: BoundCommand, reads: Queue[Any]) -> int:
+    def _answer_reads(self, requester: Requester, run: ReadRun) -> None:
+        """Answer a run's reads until it ends, the output is large, or a no-op needs the log."""
+        host = self.host
+        stopwatch = self.stopwatch
+        output = self.output
+        group: ReadGroup = run.group
+        prefetched = run.done
+        for position in range(run.done, len(run.commands)):
+            command: BoundCommand = run.commands[position]
+            words = run.words[position]
+            if position == prefetched:
+                prefetched += self._prefetch(command, run)
+            if not (output.is_empty or command.is_quick or self._is_quick_call(command, words)):
+                output.send()
+                stopwatch.start()
+
+            if group.error is not None:
+                value: object = group.error
+                command.stats.fail(group.error)
+            elif not command.write:
+                began = stopwatch.begin(command.stats)
+                value = command.perform(host, words)
+                stopwatch.stop(command.stats, began, words, requester)
+            elif (value := self._answer_noop(command, words)) is NotImplemented:
+                self.proposer.propose_queued(requester)  # this rebuilds the requester's runs
+                return
+
+            requester.pop_read(run, command)
+            requester.add_reply(value, command)
+            if len(requester.out) > bounds.output_bytes_pause:
+                return
+
+    def _is_quick_call(self, command: BoundCommand, words: Words) -> bool:
+        try:
+            return command.quick_if is not None and command.quick_if(words)
+        except RaftException:
+            return True  # the handler will refuse it
+
+    def _prefetch(self, command: BoundCommand, run: ReadRun) -> int:
         """Bring the keys of the next reads into the processor's cache. Returns how many."""
-        if reads.size == 1:
+        if len(run.words) == 1:
             return 1
         table = self._first_keys.get(command.name)
         if table is not None:
-            return warm_reads(table, reads)
-        return warm_reads(self._data, reads, self._deadlines)
+            return warm_reads(table, run.words, run.done)
+        return warm_reads(self._data, run.words, run.done, self._deadlines)
 
     # Writes that change nothing
 
@@ -262,22 +272,23 @@ class Reader:
     def join_noop(
         self, requester: Requester, command: BoundCommand, words: Words, group: ReadGroup | None
     ) -> ReadGroup | None:
-        """Queue a no-op for a linearizable round. Returns the group for the next read.
+        """Like `join`, for a no-op. Returns the group for the next read.
 
-        A write must not be answered from stale data, whatever its sender's read level. The next
-        read shares that round only if it is linearizable (`strict`) too.
+        A write must not be answered from stale data, so it is linearizable (`strict`) whatever its
+        sender's read level. It shares a group only with reads of that level.
         """
-        rounds: Rounds = self.read_queue.linearizable
-        own = rounds.join(requester)
-        requester.queue_read(own, command, words)
-        return own if requester.read_mode is self.read_queue.strict else group
+        strict: ReadMode = self.read_queue.strict
+        if requester.read_mode is strict:
+            return self.join(requester, command, words, group)
+        requester.queue_read(strict.join(requester), command, words)
+        return group
 
     def write_noop(self, requester: Requester, command: BoundCommand, words: Words) -> bool:
         """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
 
         A Python caller may pass words that the log would refuse, and a no-op must not hide that
         error. So unless they are for a machine, we take only ASCII strings, which are always valid.
-        Unlike `is_noop`, this takes no sample, because a handler may be in the middle of its run.
+        A handler may be running, so this takes no sample, and always asks for a round.
         """
         if command.noop is None or command.noop_score < NOOP_SCORE_MIN:
             return False
@@ -290,27 +301,18 @@ class Reader:
         for word in () if command.spec.machine else words:
             if type(word) is not str or not word.isascii():
                 return False
-        self.join_noop(requester, command, words, None)
+        requester.queue_read(self.read_queue.linearizable.join(requester), command, words)
         return True
 
-    def _answer_noop(
-        self, requester: Requester, group: ReadGroup, command: BoundCommand, words: Words
-    ) -> bool:
-        """Answer a no-op after its round. Returns False if it needs the log after all."""
-        value: object = group.error
-        if value is None:
-            value = self._try_noop(command, words)
-            if value is NotImplemented:
-                # The gate has admitted this write before its round, but may have closed since.
-                if self.gate.closed is None:
-                    self.proposer.propose_queued(requester)
-                    return False
-                value = self.gate.closed
-            elif value is RUN_HERE:  # the write affects only this node's clients
-                value = command.perform(self.host, words)
-        requester.pop_read(command)
-        requester.add_reply(value, command)
-        return True
+    def _answer_noop(self, command: BoundCommand, words: Words) -> object:
+        """Return a no-op's answer after its round, or NotImplemented if it needs the log."""
+        value = self._try_noop(command, words)
+        if value is RUN_HERE:  # the write affects only this node's clients
+            return command.perform(self.host, words)
+        # The gate has admitted this write before its round, but may have closed since.
+        if value is NotImplemented and self.gate.closed is not None:
+            return self.gate.closed
+        return value
 
     def sample_noop(self, command: BoundCommand, words: Words) -> object:
         """Update a command's score by trying one call. The answer may come from stale data."""

@@ -62,6 +62,7 @@ from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.comparer import REPORT_PREFIX
 from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
+from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.host import Host, log_line
@@ -190,7 +191,8 @@ class Shard:
         stopwatch = self.dispatch_table.stopwatch
         # This keeps replies until a majority confirms them. It exists only in digest mode `all`.
         holder = self.monitor.holder
-        self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
+        self.output = OutputStage(loop)
+        self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, self.output, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system, owner, self.proposer)
 

@@ -3,18 +3,20 @@ cimport cython
 from pyraft_fast._native._entry cimport header
 from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.apply.applier cimport Applier
+from pyraft_fast._server.dispatch.output cimport OutputStage
 from pyraft_fast._server.dispatch.requester cimport flush_all
 from pyraft_fast._server.machine_writes.driver cimport MachineWriteDriver
 from pyraft_fast._server.state cimport ShardState
 
 cdef int KIND_READ
-cdef long long HORIZON_UNIT, SOLE_VOTER
+cdef unsigned long long HORIZON_UNIT, SOLE_VOTER
 
 
 cdef class Turn:
     cdef list _senders_to_flush
     cdef readonly object drain_soon, flush_soon
     cdef ShardState _state
+    cdef OutputStage _output
     cdef public bint is_role_pending, has_waiters
     cdef Applier _applier
     cdef Queue _taken
@@ -24,7 +26,10 @@ cdef class Turn:
     cdef object _roles, _availability, _loader, _apply_failed
 
     cdef bint _may_apply(self) except -1
-    @cython.locals(packed=cython.longlong, horizon_ms=cython.longlong, is_sole_voter=bint)
+    @cython.locals(
+        shown=tuple, index=cython.ulonglong, packed=cython.ulonglong, horizon_ms=cython.ulonglong,
+        is_sole_voter=bint,
+    )
     cpdef lease(self)
     cdef bint _is_unchanged_until(self, index, until_ms) except -1
     cdef _next_deadline_ms(self, index)

@@ -42,6 +42,7 @@ from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.dispatch.interfaces import BlockedClients
+from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.dispatch.requester import Requester, flush_all
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.machine_writes.driver import MachineWriteDriver
@@ -63,6 +64,7 @@ class TurnParts(Protocol):
 
     state: ShardState
     senders_to_flush: list[Requester]
+    output: OutputStage
     dispatch_table: DispatchTable
     monitor: DivergenceMonitor
     stall: ApplyStall
@@ -96,6 +98,7 @@ class Turn:
         self._taken: Queue[Any] = Queue()  # unapplied records, which point into the ring
         self._state = shard.state
         self._senders_to_flush = shard.senders_to_flush
+        self._output = shard.output
         self._applier = shard.applier
         self._store = store
         self._lock = shard.read_queue.lock
@@ -142,14 +145,16 @@ class Turn:
         consensus = self._state.consensus  # the caller may be in another thread
         # This is (commit index, cluster's clock, packed end), from shared memory.
         shown = None if consensus is None else consensus.lease()
-        if shown is None or shown[0] != self._applier.index:
+        if shown is None:
+            return None
+        index, clock_ms, packed = shown
+        if index != self._applier.index:
             return None
 
         # One number holds the lease's end, a flag, and the *horizon* of a lease that a follower has
         # borrowed: how far the leader's clock may get ahead of `clock_ms`. If a key expires within
         # that time, the leader might hide it while we still show it, so the read needs a round.
         #     packed = is_sole_voter * SOLE_VOTER + horizon_ms * HORIZON_UNIT + end_ms
-        index, clock_ms, packed = shown
         is_sole_voter = packed >= SOLE_VOTER
         horizon_ms = packed % SOLE_VOTER // HORIZON_UNIT
         if horizon_ms and not self._is_unchanged_until(index, clock_ms + horizon_ms):
@@ -340,7 +345,9 @@ class Turn:
 
     def flush_replies(self) -> None:
         """Send the answers, and let connections resume their held commands."""
+        self._output.take_turn()
         flush_all(self._senders_to_flush)
+        self._output.end_turn()
 
         # A follower may hear of other nodes' commits a little late. While clients here wait for
         # changes, we ask consensus to get each one at once. Those are subscribers, clients that

@@ -18,9 +18,9 @@ Reads in a batch
 A client that sends `SET a 1` and `GET a` together should not wait for two round trips. So the GET
 *piggybacks* on the batch: it stays out of the log, and runs on this node right after the SET.
 
-Other reads wait in `requester.reads` as (group, command, words), where a *group* is the reads that
-share a round. If `GET a` waits there and `SET a 2` follows, the SET might be applied first, and the
-GET would see it. So a write moves its requester's queued reads into the batch, ahead of itself.
+Other reads are queued in their requester, and wait for a round. If `GET a` waits there and
+`SET a 2` follows, the SET might be applied first, and the GET would see it. So a write moves its
+requester's queued reads into the batch, ahead of itself.
 
 Timeouts
 --------
@@ -205,7 +205,7 @@ class Proposer:
 
         A requester with queued reads is left alone, and its next read queues up behind those.
         """
-        if not requester.reads.size:
+        if not requester.queued:
             self._enter(requester, self.open, 0)
 
     def _enter(self, requester: Requester, batch: OpenBatch, writes: int) -> None:
@@ -213,7 +213,7 @@ class Proposer:
         if not batch.ops:
             self._first(batch)
         requester.wrote(self.serial, writes)
-        if requester.reads.size:
+        if requester.queued:
             for group, command, words in requester.withdraw_reads():
                 self._inherit_deadline(batch, requester, group)
                 self.piggyback(requester, command, words)
@@ -333,7 +333,7 @@ class Proposer:
             group, command, words = reads.at(0)
             if command.write:
                 # The write would pull the reads before it into the batch, so they must fit.
-                if requester.queued_count > self.piggybacks_left(requester):
+                if requester.queued_reads > self.piggybacks_left(requester):
                     break  # retried once the client has read the earlier answers
                 batch = self.open  # noted first, because `write` closes a batch that it fills
                 try:

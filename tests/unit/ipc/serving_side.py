@@ -17,6 +17,7 @@ from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import OS
 from pyraft_fast._native import _entry
 from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.shard.shard import Shard
@@ -278,6 +279,7 @@ class Server(Shard):
         self.loader = SnapshotLoader(
             loop, self.applier, self.state, OS, self._load_began, self._load_ended
         )
+        self.output = OutputStage(loop)
         self.turn = turn.Turn(loop, OS, quiet.store, self)
         self.flush_replies = self.turn.flush_replies
         self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress

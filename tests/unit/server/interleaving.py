@@ -22,6 +22,7 @@ from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.system import ServingSystem
+from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from tests.sim.loop import TURN_SECONDS, HandLoop
@@ -64,7 +65,7 @@ class Scene:
             self.node,
             self.node.engine.settings,
             self.callbacks,
-            self.loop,
+            ServingLoop(self.loop),
             self._spawn,
             system,
         )

@@ -137,7 +137,7 @@ def test_the_timeout_closes_a_client_only_if_it_reads_nothing(node: FakeNode) ->
             while node.in_loop(lambda: second.unsent_bytes()) == unsent:
                 assert slow.file.read(65536)
             node.in_loop(wait_a_minute)
-        assert not second.closing
+        assert second.state.is_open
 
 
 def test_the_command_raises_its_limit_and_config_shows_the_true_one(tmp_path: Path) -> None:

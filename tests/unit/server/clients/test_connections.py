@@ -55,7 +55,7 @@ def test_the_timeout_closes_idle_clients_but_not_blocked_ones(tmp_path: Path) ->
         assert silent.ask("PING") == "PONG"
         waiting.send("BLPOP queue 0")
         clients = node.engine._service.front.clients
-        eventually(lambda: any(client.parked for client in clients.values()))
+        eventually(lambda: any(client.state.parked for client in clients.values()))
 
         def wait_a_minute() -> None:
             for client in clients.values():
@@ -175,7 +175,7 @@ def test_a_client_that_closes_its_side_gets_answers_that_were_on_hold(tmp_path: 
         node.in_loop(lambda: setattr(front.reader, "holder", holder))
         client.send("PING")
         client.socket.shutdown(socket.SHUT_WR)
-        while not (holder.held and holder.held[0][0].closing):
+        while not holder.held or holder.held[0][0].state.is_open:
             node.in_loop(lambda: None)
         ((receiver, answer),) = holder.held
         node.in_loop(lambda: setattr(front.reader, "holder", None))

@@ -107,7 +107,7 @@ def test_a_message_that_skips_the_log_waits_for_the_writes_before_it(tmp_path: P
         client.send("SET order paid")
         eventually(lambda: log.kept)
         client.send("PUBLISH news late")
-        eventually(lambda: any(one.reads.size for one in [*service(node).front.clients.values()]))
+        eventually(lambda: any(one.queued for one in [*service(node).front.clients.values()]))
         assert listener.ask("PING") == ["pong", ""]
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)

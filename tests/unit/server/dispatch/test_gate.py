@@ -115,7 +115,15 @@ def test_queued_and_waiting_commands_pass_the_gate_again(node, taboo):
 
 
 def test_only_the_requester_changes_the_order_of_its_commands():
-    fields = {"waiting", "reads", "queued_count", "noop_writes", "batch_serial", "piggybacks"}
+    fields = {
+        "waiting",
+        "runs",
+        "queued",
+        "queued_reads",
+        "noop_writes",
+        "batch_serial",
+        "piggybacks",
+    }
     changers = {
         path.name
         for path in (PACKAGE / "_server").glob("*/*.py")

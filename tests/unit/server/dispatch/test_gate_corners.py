@@ -39,7 +39,7 @@ def test_a_monitor_is_not_idle_but_can_be_too_old(tmp_path):
         (connection,) = front.clients.values()
         connection.info.seen = connection.info.born = connection.info.born - 1000
         node.in_loop(lambda: front.second_passed(10))
-        assert not connection.closing
+        assert connection.state.is_open
         with node.client() as other:
             assert other.ask("CLIENT KILL MAXAGE 0") == "-ERR maxage should be greater than 0"
             assert other.ask("CLIENT KILL MAXAGE 2000", "CLIENT KILL MAXAGE 500") == [0, 1]

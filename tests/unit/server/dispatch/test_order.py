@@ -68,7 +68,7 @@ def test_reads_wait_for_a_client_that_does_not_read(
         count = 4096  # commands are taken 1024 at a time
         client.send(*["GET small" if number % 1024 else "GET large" for number in range(count)])
         clients = service(node).front.clients
-        eventually(lambda: any(client.writing_paused for client in list(clients.values())))
+        eventually(lambda: any(client.state.is_behind for client in list(clients.values())))
         sizes = [len(client.reply()) for _ in range(count)]
         assert sizes == [1 if number % 1024 else 10_000_000 for number in range(count)]
         assert client.ask("PING") == "PONG"
@@ -93,7 +93,7 @@ def test_writes_with_large_replies_wait_for_a_client_that_does_not_read(
         node.in_loop(lambda: node.data.update(values))
         client.send(*[command.format(number) for number in range(count)])
         clients = service(node).front.clients
-        eventually(lambda: any(client.writing_paused for client in list(clients.values())))
+        eventually(lambda: any(client.state.is_behind for client in list(clients.values())))
         replies = [str(client.reply()) for _ in range(count)]
         assert min(map(len, replies)) > 100_000
         assert client.ask("PING") == "PONG"
@@ -272,7 +272,7 @@ def test_commands_wait_outside_when_too_many_bytes_are_unanswered(
         long = "x" * 20_000
         sending = threading.Thread(target=client.send, args=[f"ECHO {long}"] * 500)
         sending.start()
-        eventually(lambda: not one.input.is_reading)
+        eventually(lambda: not one.is_reading)
         assert sum(len(value) for value in one.late) < 2_000_000
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)

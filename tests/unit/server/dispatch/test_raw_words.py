@@ -31,6 +31,6 @@ def test_a_handler_that_has_just_replaced_a_built_in_command_gets_str(tmp_path: 
 
 def test_a_command_that_has_been_given_the_name_of_another_gets_str() -> None:
     words = parsed_set()
-    translate({"set": "sadd"}, [words])
+    translate({"set": "sadd"}, words)
     assert words == ["sadd", "k", BINARY]
     assert not has_raw(words)

@@ -15,6 +15,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._server.apply.applier import PIGGYBACKED, NodeFailure
 from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.clients.connection_state import WaitReason
 from pyraft_fast._server.dispatch.rounds import Rounds
 from pyraft_fast.errors import InvariantError, RaftException
 from tests import ROOT
@@ -107,7 +108,7 @@ def test_replies_go_to_the_sender_of_each_command() -> None:
     logged(world, a="A", r="R", v=ValueError("odd"), e=RaftException("no"))
     world.dispatch_table["r"].read, world.dispatch_table["r"].write = True, False
     line, call = world.slots[0], world.call
-    assert line.dispatcher.run([["a", "1"], ["r", "1"], ["v", "1"]]) == 3
+    line.send(["a", "1"], ["r", "1"], ["v", "1"])
     for name in "ae":
         world.proposer.write(call, [name], 0)
     world.turn_ends()
@@ -128,7 +129,7 @@ def test_a_piggybacked_read_that_runs_out_of_memory_fails_alone() -> None:
     logged(world, a="A", m=MemoryError())
     world.dispatch_table["m"].read, world.dispatch_table["m"].write = True, False
     line = world.slots[0]
-    assert line.dispatcher.run([["a", "1"], ["m", "1"]]) == 2
+    line.send(["a", "1"], ["m", "1"])
     world.turn_ends()
     world.applied()
     assert bytes(line.out).startswith(b"$1\r\nA\r\n-ERR handler 'm' failed: MemoryError")
@@ -169,14 +170,14 @@ def test_reads_of_a_pipeline_all_count_in_their_group() -> None:
     world = World()
     commands = [["get", "ok"], ["ping"], ["sum", "ok"], ["get", "ok"]]
     line, group = world.slots[0], world.rounds.open
-    assert line.dispatcher.run(commands) == 4
+    line.send(*commands)
     assert (group.count, group.requesters, line.waiting) == (3, [line], 3)
     world.turn_ends()
-    assert line.dispatcher.run(commands) == 4
+    line.send(*commands)
     assert (group.count, world.rounds.open.count, line.waiting) == (3, 3, 6)
     world.confirm(0, False)
     world.settle()
-    assert (line.waiting, line.answered, len(line.reads)) == (3, 3, 3)
+    assert (line.waiting, line.answered, line.queued) == (3, 3, 3)
 
 
 @pytest.mark.parametrize(("second", "is_sent"), [(0, True), (1, False)])
@@ -193,36 +194,30 @@ def test_a_batch_waits_for_the_end_of_the_turn_only_if_clients_alternate(second,
 def test_reads_are_taken_while_there_is_no_room_for_writes() -> None:
     world = World()
     world.proposer.flow.is_full = True
-    commands = [["get", "ok"], ["get", "ok"], ["set", "ok"], ["get", "ok"]]
-    assert (
-        world.slots[0].dispatcher.run(commands) == 3
-    )  # it keeps the write, and takes nothing after it
+    line = world.slots[0]
+    line.send(["get", "ok"], ["get", "ok"], ["set", "ok"], ["get", "ok"])
+    # It keeps the write, and takes nothing after it.
+    assert (line.waiting, line.state.wait) == (3, WaitReason.PROPOSER)
 
 
 def test_a_change_of_level_in_a_pipeline_counts_from_there() -> None:
     world = World()
     line = world.slots[0]
-    assert line.dispatcher.run([["level", "ok", "2"], *[["get", "ok"]] * 6]) == 7
-    assert (world.rounds.open.count, line.waiting, line.answered) == (
-        0,
-        0,
-        6,
-    )  # asked once, was fresh
+    line.send(["level", "ok", "2"], *[["get", "ok"]] * 6)
+    assert (world.rounds.open.count, line.waiting, line.answered) == (0, 0, 6)  # asked once
     world.levels[2].is_current = None
-    assert line.dispatcher.run([["get", "ok"]] * 2) == 2
-    assert (world.rounds.open.count, line.waiting) == (2, 2)
-    assert line.dispatcher.run([["level", "ok", "1"], ["get", "ok"]]) == 0
+    line.send(["get", "ok"], ["get", "ok"], ["level", "ok", "1"], ["get", "ok"])
+    assert (world.rounds.open.count, line.waiting, line.state.wait) == (2, 2, WaitReason.ANSWERS)
     world.turn_ends()
     world.confirm(0, False)
     world.settle()
-    assert line.dispatcher.run([["level", "ok", "1"], ["get", "ok"]]) == 2
-    assert (world.rounds.open.count, line.waiting) == (0, 0)
+    assert (world.rounds.open.count, line.waiting, line.answered) == (0, 0, 9)
 
 
 def test_a_refused_group_answers_with_its_error() -> None:
     world = World()
     line = world.slots[0]
-    line.dispatcher.run([["get", "ok"], ["get", "ok"]])
+    line.send(["get", "ok"], ["get", "ok"])
     world.turn_ends()
     world.front.gate.loading = True  # an error needs no data
     world.confirm(0, True)
@@ -245,7 +240,7 @@ def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> No
     assert rounds.take() is group
     other = rounds.open
     one.read_mode.rounds = rounds
-    assert one.dispatcher.run([["get", "ok"], ["get", "ok"]]) == 2
+    one.send(["get", "ok"], ["get", "ok"])
     assert (begun, other.requesters, other.count) == ([group, other], [one], 2)
 
 
@@ -257,11 +252,11 @@ def test_reads_go_on_behind_an_answer_past_the_pause(monkeypatch: pytest.MonkeyP
     most = LOW_BOUNDS["pipeline_commands_max"]
     words = [["set", "huge"], *[["ping"]] * (most - 1), *[["get", "ok"]] * 3]
     world.come(0, b"".join(map(encode_command, words)), [4000])
-    assert (line.waiting, line.input.has_more, line.answered) == (1, True, 0)
+    assert (line.waiting, line.state.wait, line.answered) == (1, WaitReason.ANSWERS, 0)
     world.turn_ends()
     world.applied()  # its reply alone exceeds the pause limit
     world.settle()
-    assert (line.waiting, line.input.held, line.answered, line.input.is_reading) == (0, [], 4, True)
+    assert (line.is_answered(), line.answered, line.is_reading) == (True, 4, True)
 
 
 BIG_READS = 12  # 300 bytes each; together they exceed every lowered output limit
@@ -296,7 +291,7 @@ def test_reads_around_a_write_wait_for_a_slow_client(
         assert line.client.unread <= most + 100
         world.drain(0)
         world.stall(0)
-    assert (line.answered, line.waiting, line.input.held) == (len(words), 0, [])
+    assert (line.answered, line.is_answered()) == (len(words), True)
     ran = [entry[1] for entry in world.log if entry[0] == "host"]
     assert ran == words
 
@@ -305,7 +300,7 @@ def test_a_few_reads_are_piggybacked_on_the_write_before_them() -> None:
     world = World()
     most = bounds.batch_reads_max
     words = [["set", "ok"], *[["get", "ok"]] * most]
-    assert world.slots[0].dispatcher.run(words) == len(words)
+    world.slots[0].send(*words)
     assert len(world.proposer.open.ops) == len(words)
     assert (world.rounds.open.count, world.slots[0].piggybacks) == (0, most)
 
@@ -314,7 +309,7 @@ def test_a_waiting_reader_is_marked_once_when_its_group_is_confirmed() -> None:
     world = World()
     one, two, three = world.slots
     for line in (one, three):
-        line.dispatcher.run([["get", "ok"]])
+        line.send(["get", "ok"])
     group = world.rounds.open
     group.requesters[:] = [one, two, one, three]  # two was answered in another way
     three.wake([])

@@ -330,12 +330,9 @@ def test_piggybacked_reads_between_waiting_writes_stay_within_their_limit() -> N
     waiting(bench, requester, "w" + "r" * 3 * piggybacks_left + "wrw", 0.0)
     bench.proposer.propose_queued(requester)
     assert len(bench.proposer.open.ops) == 1 + piggybacks_left
-    assert [row.write for _, row, _ in requester.reads] == [False] * 2 * piggybacks_left + [
-        True,
-        False,
-        True,
-    ]
     assert (requester.noop_writes, requester.waiting) == (2, 3 * piggybacks_left + 4)
+    writes = [command.write for _, command, _ in requester.withdraw_reads()]
+    assert writes == [False] * 2 * piggybacks_left + [True, False, True]
 
 
 def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:
