@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 DOCS = Path(__file__).resolve().parent.parent / "docs"
 BAR_LEFT = 200
 BAR_WIDTH_MAX = 280
 HEAD_HEIGHT = 62
-PAIR_HEIGHT = 86
+TITLE_HEIGHT = 10
+BAR_HEIGHT = 24
+GAP_HEIGHT = 28
+OURS = "pyraft-fast, 3 nodes"
 HEAD = """\
 <svg xmlns="http://www.w3.org/2000/svg" width="560" height="{0}" viewBox="0 0 560 {0}" role="img">
   <title>Writes per second of three nodes, compared with pyraft, PostgreSQL and Valkey</title>
@@ -18,7 +22,7 @@ HEAD = """\
     .bold {{ font-weight: bold; }}
   </style>
   <rect width="560" height="{0}" rx="8" fill="#ffffff"/>
-  <text x="16" y="26">Writes per second. Each pair has its own scale.</text>
+  <text x="16" y="26">Writes per second. Each group has its own scale.</text>
 """
 
 
@@ -35,31 +39,36 @@ def figure(page: str, row: str, column: str) -> str:
     raise LookupError(f"performance.md has no table with the row {row!r} and the column {column!r}")
 
 
-def pairs(page: str) -> list[tuple[str, str, str, str]]:
-    """Return each comparison's title, our figure, the other system and its figure."""
+def comparisons(page: str) -> list[tuple[str, list[tuple[str, str]]]]:
+    """Return each comparison's title, and the names and figures of its sides. Ours is the first."""
 
-    def with_valkey(title: str, row: str) -> tuple[str, str, str, str]:
-        return title, figure(page, row, "3 nodes"), "Valkey, 1 server", figure(page, row, "Valkey")
+    def with_valkey(row: str) -> list[tuple[str, str]]:
+        return [
+            (OURS, figure(page, row, "3 nodes")),
+            ("Valkey, 3 servers", figure(page, row, "Valkey, 3 servers")),
+            ("the same with WAITAOF", figure(page, row, "with `WAITAOF`")),
+        ]
 
+    times_pyraft = figure(page, "SET, 50 clients", "pyraft, 3 nodes")
+    transfers = partial(figure, page, "transfer, 64 tasks")
     return [
         (
             "SET from 50 clients, relative to pyraft",
-            figure(page, "SET, 50 clients", "pyraft, 3 nodes") + "x",
-            "pyraft, 3 nodes",
-            "1x",
+            [(OURS, f"{times_pyraft}x"), ("pyraft, 3 nodes", "1x")],
         ),
         (
             "Transfers between accounts, from 64 tasks",
-            figure(page, "transfer, 64 tasks", "3 nodes, another worker"),
-            "PostgreSQL, 3 servers",
-            figure(page, "transfer, 64 tasks", "PostgreSQL, 3 servers"),
+            [
+                (OURS, transfers("3 nodes, another worker")),
+                ("PostgreSQL, 3 servers", transfers("PostgreSQL, 3 servers")),
+            ],
         ),
-        with_valkey(
+        (
             "A handler on node.data against Lua, from 50 clients in pipelines",
-            "Python handler, 50 clients, pipelines of 16",
+            with_valkey("Python handler, 50 clients, pipelines of 16"),
         ),
-        with_valkey("SET from 50 clients in pipelines", "SET, 50 clients, pipelines of 16"),
-        with_valkey("SET from one client", "SET, one client"),
+        ("SET from 50 clients", with_valkey("SET, 50 clients")),
+        ("SET from one client", with_valkey("SET, one client")),
     ]
 
 
@@ -82,12 +91,14 @@ def draw(page: str) -> str:
     """Return the chart as SVG."""
     body = ""
     top = HEAD_HEIGHT
-    for title, ours, other, theirs in pairs(page):
-        largest = max(number(ours), number(theirs))
+    for title, sides in comparisons(page):
+        largest = max(number(shown) for _, shown in sides)
         body += f'  <text class="bold" x="16" y="{top}">{title}</text>\n'
-        body += bar(top + 10, "pyraft-fast, 3 nodes", ours, largest, "#4573b8")
-        body += bar(top + 34, other, theirs, largest, "#b4bcc8")
-        top += PAIR_HEIGHT
+        top += TITLE_HEIGHT
+        for name, shown in sides:
+            body += bar(top, name, shown, largest, "#4573b8" if name == OURS else "#b4bcc8")
+            top += BAR_HEIGHT
+        top += GAP_HEIGHT
     return HEAD.format(top) + body + "</svg>\n"
 
 

@@ -33,8 +33,8 @@ def bench(folder: Path, *flags: str) -> subprocess.Popen[str]:
 @pytest.mark.parametrize(
     "expected",
     [
-        {"table": 54, "program": 15, "idle": 6, "million": 7, "failover": 1},
-        {"commands": 36, "custom": 9, "latency": 15, "pauses": 6, "waiting": 4, "start": 2},
+        {"table": 72, "program": 18, "idle": 8, "million": 8, "failover": 1},
+        {"commands": 54, "custom": 12, "latency": 20, "pauses": 6, "waiting": 4, "start": 2},
         {"snapshot": 18},
     ],
     ids=["manual", "others", "snapshot"],
@@ -42,7 +42,8 @@ def bench(folder: Path, *flags: str) -> subprocess.Popen[str]:
 def test_suites_give_all_their_figures_and_leave_nothing_behind(
     tmp_path: Path, expected: dict[str, int]
 ) -> None:
-    with bench(tmp_path, "--only", ",".join(expected), "--json", "j", "--html", "h") as process:
+    flags = ["--only", ",".join(expected), "--peers", "redis-always,redis-replicas"]
+    with bench(tmp_path, *flags, "--json", "j", "--html", "h") as process:
         output, errors = process.communicate(timeout=280)
     assert process.returncode == 0, errors
     whole, page = json.loads((tmp_path / "j").read_text()), (tmp_path / "h").read_text()
@@ -54,6 +55,19 @@ def test_suites_give_all_their_figures_and_leave_nothing_behind(
         assert f"| {figure['row']} " in output
     assert page.count('class="bar"') == len(whole["figures"])
     assert sorted(os.listdir(tmp_path)) == ["h", "j"]
+
+
+def test_waitaof_is_measured_for_writes_or_a_note_asks_for_a_newer_server(tmp_path: Path) -> None:
+    with bench(tmp_path, "--only", "peers", "--peers", "redis-waitaof", "--json", "j") as process:
+        errors = process.communicate(timeout=120)[1]
+    assert process.returncode == 0, errors
+    whole = json.loads((tmp_path / "j").read_text())
+    rows = [figure["row"] for figure in whole["figures"] if "WAITAOF" in figure["server"]]
+    if whole["notes"]:
+        (note,) = whole["notes"]
+        assert note.startswith(("Redis 6.", "Redis 7.0.")) and "install Valkey" in note and not rows
+    else:
+        assert len(rows) == 3 and all(row.startswith("SET") for row in rows)
 
 
 def test_ctrl_c_stops_the_servers_and_prints_a_report(tmp_path: Path) -> None:

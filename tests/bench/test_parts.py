@@ -19,7 +19,7 @@ import pytest
 
 from pyraft_fast._tools.bench import generator, report
 from pyraft_fast._tools.bench.processes import CpuMeter, uninterrupted
-from pyraft_fast._tools.bench.protocols import Client, EtcdGateway, Resp, encode
+from pyraft_fast._tools.bench.protocols import Client, EtcdGateway, Resp, WaitAof, encode
 from pyraft_fast._tools.bench.run import run
 from pyraft_fast._tools.bench.servers import Server
 from pyraft_fast._tools.bench.session import Figure, Options, Session
@@ -55,6 +55,19 @@ def test_generator_counts_every_request_and_visits_every_key_before_it_repeats_o
     assert keys[1:13] != sorted(keys[1:13]) == [b"key:%012d" % n for n in range(12)]
 
 
+def test_generator_ends_each_pipeline_with_waitaof_and_counts_only_the_writes() -> None:
+    replies = [b"+OK\r\n", b":1\r\n", b"*2\r\n:1\r\n:1\r\n"]
+    kinds: list[int] = []  # of the commands, as indexes into `replies`
+
+    def answer(_: int, word: bytes) -> bytes:
+        kinds.append(0 if word.startswith(b"key:") else kinds[-1] + 1)
+        return replies[kinds[-1]]
+
+    with fake_server(answer) as port:
+        result = generator.generate(port, WaitAof(), Workload("SET", 6, clients=1, depth=3), 0.01)
+    assert kinds == [0, 1, 2] + [0, 0, 0, 1, 2] * int(result["requests"] // 3)
+
+
 def test_generator_charges_a_pause_to_every_request_that_was_due_in_it() -> None:
     def answer(number: int, _: bytes) -> bytes:
         time.sleep(0.2 if number == 1 else 0)
@@ -80,7 +93,7 @@ def test_connection_recognizes_replies_and_errors_however_they_arrive(step: int)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         client = Client(listener.getsockname()[1])
         with client, listener.accept()[0] as peer:
-            connection = generator.Connection(client, RESP, reply, depth=2)
+            connection = generator.Connection(client, RESP, reply * 2)
             connection.due.extend([0.0] * 4)
 
             def feed(data: bytes) -> int:
@@ -158,8 +171,22 @@ def test_session_notes_why_a_server_did_not_start(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
-def figure(suite: str, row: str, server: str, *rates: float) -> Figure:
-    return Figure(suite, row, server, "/s", "rate", [{"rate": rate} for rate in rates])
+def figure(suite: str, row: str, server: str, *rates: float, nodes: int = 1) -> Figure:
+    return Figure(suite, row, server, "/s", "rate", [{"rate": rate} for rate in rates], nodes)
+
+
+def test_report_compares_a_cluster_with_a_primary_that_has_replicas(tmp_path: Path) -> None:
+    session = session_in(tmp_path)
+    session.figures += [
+        figure("a", "SET", "Valkey 9", 100),
+        figure("a", "SET", "1 node", 90),
+        figure("a", "SET", "Valkey 9, 3 servers", 50, nodes=3),
+        figure("a", "SET", "Valkey 9, 3 servers, WAITAOF", 20, nodes=3),
+        figure("a", "SET", "3 nodes", 40, nodes=3),
+    ]
+    row = report.as_markdown(session, "bench").split("\n\n")[2].splitlines()[2]
+    cells = [cell.strip() for cell in row.split("|")[2:-1]]
+    assert cells == ["100/s", "90/s (0.90)", "50/s", "20/s (0.40)", "40/s (0.80)"]
 
 
 def test_report_divides_the_figures_it_shows_and_joins_suites_with_the_same_servers(

@@ -8,7 +8,7 @@ from typing import Final
 from pyraft_fast._tools.bench.experiments import SETTLE_SECONDS
 from pyraft_fast._tools.bench.processes import cpu_seconds, memory_bytes
 from pyraft_fast._tools.bench.protocols import NUMBER, Client, Resp, encode
-from pyraft_fast._tools.bench.servers import Server
+from pyraft_fast._tools.bench.servers import Cluster, Server
 from pyraft_fast._tools.bench.session import Session
 
 BATCH_KEYS: Final = 1000
@@ -34,7 +34,7 @@ def sessions(session: Session, server: Server) -> None:
         pause_ms = _log_in(client, serving_pid, range(count, (1 + TURNOVERS) * count), count)
         record("memory after churn", " MB", _settled_bytes(server, pids) / 1e6)
         record("longest pause under churn, as CPU time", " ms", pause_ms)
-        if server.nodes > 1:
+        if isinstance(server, Cluster) and server.nodes > 1:
             record("elections", "", int(client.info()["raft_term"]) - first_term)
 
 

@@ -21,7 +21,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._tools.bench.protocols import TIMEOUT_SECONDS, Client, Commands, Resp
+from pyraft_fast._tools.bench.protocols import TIMEOUT_SECONDS, Client, Commands, Resp, encode
 from pyraft_fast._tools.bench.workloads import REQUESTS, Workload, parse
 
 if sys.platform == "linux":
@@ -39,9 +39,10 @@ Run = dict[str, float]  # the measurements of one run, by name
 
 
 class Connection:
-    """One client, which has a pipeline of `depth` requests in flight for each time in `due`."""
+    """One client, which has a pipeline in flight for each time in `due`."""
 
-    def __init__(self, client: Client, protocol: Resp, reply: bytes, depth: int) -> None:
+    def __init__(self, client: Client, protocol: Resp, replies: bytes) -> None:
+        """`replies` is a sample of what one pipeline gets."""
         self.socket = client.socket
         # Python implements a timeout by polling before each call. The kernel's costs nothing.
         self.socket.settimeout(None)
@@ -49,7 +50,7 @@ class Connection:
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeout)
         self.due: deque[float] = deque()
         self._delimiter, self._error_mark = protocol.delimiter, protocol.error_mark
-        self._lines_per_pipeline = reply.count(protocol.delimiter) * depth
+        self._lines_per_pipeline = replies.count(protocol.delimiter)
         self._lines = 0
         self._last_byte = protocol.delimiter
 
@@ -74,15 +75,16 @@ def _connect(
     port: int, protocol: Resp, commands: Commands, clients: int, depth: int
 ) -> Iterator[tuple[epoll, dict[int, Connection]]]:
     """Connect one client after the other, since PyPI's pyraft has a listen backlog of one."""
-    (sample,) = protocol.requests(commands, [0])
+    (sample,) = _pipelines(protocol, commands, [0], 1)
     with contextlib.ExitStack() as stack:
         poller = stack.enter_context(epoll())  # first, as select() needs a low descriptor
         connections = {}
         for _ in range(clients):
             client = stack.enter_context(Client(port))
             client.socket.sendall(sample)
-            reply = protocol.read(client, commands)
-            connections[client.socket.fileno()] = Connection(client, protocol, reply, depth)
+            replies = protocol.read(client, commands) * depth
+            replies += b"".join(client.reply() for _ in protocol.trailer)
+            connections[client.socket.fileno()] = Connection(client, protocol, replies)
             poller.register(client.socket, EPOLLIN)
         yield poller, connections
 
@@ -146,18 +148,23 @@ def _open_loop(
     return latencies
 
 
-def _pipelines(requests: Iterable[bytes], depth: int) -> Iterator[bytes]:
-    return map(b"".join, zip(*[iter(requests)] * depth, strict=True))
+def _pipelines(
+    protocol: Resp, commands: Commands, numbers: Iterable[int], depth: int
+) -> Iterator[bytes]:
+    """Encode a request for each number, and join every `depth` of them."""
+    trailer = b"".join(encode(*words) for words in protocol.trailer)
+    requests = iter(protocol.requests(commands, numbers))
+    return (b"".join(group) + trailer for group in zip(*[requests] * depth, strict=True))
 
 
-@functools.lru_cache(maxsize=2)
+@functools.lru_cache(maxsize=3)
 def _pool(protocol: Resp, workload: Workload) -> Iterator[bytes]:
     """Endless pipelines over the keys in random order. Each run continues where the last ended."""
     keys, depth = workload.keys, workload.depth
     count = max(1, min(keys, POOL_REQUESTS_MAX) // depth) * depth
     numbers = (n % keys for n in random.Random(1).sample(range(max(keys, count)), count))
     commands = parse(REQUESTS[workload.name].text, workload.value_bytes)
-    return itertools.cycle(list(_pipelines(protocol.requests(commands, numbers), depth)))
+    return itertools.cycle(list(_pipelines(protocol, commands, numbers, depth)))
 
 
 def generate(port: int, protocol: Resp, workload: Workload, seconds: float, rate: float = 0) -> Run:
@@ -182,7 +189,7 @@ def fill(port: int, protocol: Resp, text: str, keys: int, value_bytes: int) -> N
     """Send a request for each number below `keys`. Number 0 gets it once more per connection."""
     commands = parse(text, value_bytes)
     depth = math.gcd(keys, FILL_DEPTH) if protocol.can_pipeline else 1
-    pipelines = _pipelines(protocol.requests(commands, range(keys)), depth)
+    pipelines = _pipelines(protocol, commands, range(keys), depth)
     with _connect(port, protocol, commands, FILL_CLIENTS, depth) as (poller, connections):
         _closed_loop(poller, connections, pipelines, math.inf)
 

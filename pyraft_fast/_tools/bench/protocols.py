@@ -72,6 +72,7 @@ class Resp:
     delimiter = b"\n"  # all replies to a request contain this byte equally often
     error_mark = b"\n-"
     can_pipeline = True
+    trailer: Commands = ()  # these end each pipeline, and do not count as requests
 
     def requests(self, commands: Commands, numbers: Iterable[int]) -> Iterable[bytes]:
         """Encode the commands once for each number, which replaces NUMBER in them."""
@@ -81,6 +82,17 @@ class Resp:
     def read(self, client: Client, commands: Commands) -> bytes:
         """Read the replies to one request."""
         return b"".join(client.reply() for _ in commands)
+
+
+class WaitAof(Resp):
+    """Has each pipeline wait until the primary and one replica have synced its writes.
+
+    WAITAOF alone can take a second. Its question reaches the replica together with the write, so
+    the replica answers before it has synced, and then reports only once a second. After WAIT, the
+    question is asked again.
+    """
+
+    trailer = (("WAIT", "1", "0"), ("WAITAOF", "1", "1", "0"))
 
 
 class EtcdGateway(Resp):

@@ -25,7 +25,9 @@ DETAILS: Final = {
     "generator_cpu_us": "generator's CPU µs",
 }
 LEGEND: Final = (
-    "Parentheses give the ratio to Valkey or Redis, or with --before to the other build. "
+    "Parentheses give the ratio to Valkey or Redis, which has two replicas if the other side is a "
+    "cluster. With --before, they give the ratio to the other build. "
+    "Unless its clients send WAITAOF, a primary answers before its replicas have a write. "
     "Valkey and Redis run a Lua script in place of a Python handler or a typed machine. "
     "CPU times are per request, over all processes."
 )
@@ -58,7 +60,8 @@ def _rows(figures: Iterable[Figure]) -> list[Row]:
 def _reference(figure: Figure, row: Row) -> Figure | None:
     """The figure to compare with, if the row has one."""
     references = [other for other in row if other.server == figure.server + BEFORE]
-    references += [other for other in row if other.server.startswith(("Valkey", "Redis"))]
+    peers = [other for other in row if other.server.startswith(("Valkey", "Redis"))]
+    references += [other for other in peers if (other.nodes > 1) == (figure.nodes > 1)] or peers
     return references[0] if references and references[0] is not figure else None
 
 

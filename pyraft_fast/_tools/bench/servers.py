@@ -15,7 +15,14 @@ from typing import Final
 from pyraft_fast._tools.bench import generator
 from pyraft_fast._tools.bench.generator import Run
 from pyraft_fast._tools.bench.processes import Process, free_ports, uninterrupted
-from pyraft_fast._tools.bench.protocols import LOOPBACK, TIMEOUT_SECONDS, Client, EtcdGateway, Resp
+from pyraft_fast._tools.bench.protocols import (
+    LOOPBACK,
+    TIMEOUT_SECONDS,
+    Client,
+    EtcdGateway,
+    Resp,
+    WaitAof,
+)
 from pyraft_fast._tools.bench.workloads import REQUESTS, Workload
 
 POLL_SECONDS: Final = 0.005
@@ -157,19 +164,37 @@ class Cluster(Server):
 
 
 class Redis(Server):
-    """Valkey or else Redis. It syncs every write before it answers, or keeps nothing on disk."""
+    """Valkey or else Redis. It syncs every write before it answers, or keeps nothing on disk.
 
-    def __init__(self, is_synced: bool) -> None:
+    The first server is the primary, and any others are its replicas.
+    """
+
+    def __init__(self, is_synced: bool, nodes: int = 1) -> None:
         self._program = shutil.which("valkey-server") or shutil.which("redis-server")
-        name = "Valkey" if shutil.which("valkey-server") else "Redis"
-        super().__init__(name if is_synced else f"{name}, nothing on disk", 1)
+        title = "Valkey" if shutil.which("valkey-server") else "Redis"
+        if nodes > 1:
+            title += f", {nodes} servers"
+        super().__init__(title if is_synced else f"{title}, nothing on disk", nodes)
         self._flags = ["--appendonly", "yes", "--appendfsync", "always"] if is_synced else []
 
     def command_line(self, index: int) -> list[str]:
         if self._program is None:
             raise RuntimeError("install valkey-server or redis-server")
-        address = ["--bind", LOOPBACK, "--port", str(self.ports[0])]
-        return [self._program, *address, "--save", "", *self._flags]
+        line = [self._program, "--bind", LOOPBACK, "--port", str(self.ports[index])]
+        line += ["--save", "", *self._flags]
+        if index:
+            line += ["--replicaof", LOOPBACK, str(self.ports[0])]
+        elif self.nodes > 1:
+            line += ["--repl-diskless-sync-delay", "0"]  # the first copy need not wait for others
+        return line
+
+    def is_ready(self, index: int) -> bool:
+        with Client(self.ports[index]) as client:
+            client.ask("GET", "ready")
+            return index > 0 or client.ask("INFO").count("state=online") == self.nodes - 1
+
+    def is_leader(self, index: int) -> bool:
+        return index == 0
 
     def start(self, folder: Path) -> None:
         super().start(folder)
@@ -177,6 +202,26 @@ class Redis(Server):
             info = client.info()
         name, comma, rest = self.title.partition(",")
         self.title = f"{name} {info.get('valkey_version') or info['redis_version']}{comma}{rest}"
+
+
+class WaitingRedis(Redis):
+    """Three servers, whose clients wait until two of them have synced a write, as ours do."""
+
+    protocol = WaitAof()
+
+    def __init__(self) -> None:
+        super().__init__(is_synced=True, nodes=3)
+        self.title += ", WAITAOF"
+
+    def supports(self, workload: Workload) -> bool:
+        return REQUESTS[workload.name].is_stored
+
+    def start(self, folder: Path) -> None:
+        super().start(folder)
+        with Client(self.port()) as client:
+            client.send("COMMAND", "INFO", "WAITAOF")
+            if b"waitaof" not in client.reply():
+                raise RuntimeError("install Valkey, or Redis 7.2 or later")
 
 
 class Etcd(Server):
@@ -282,6 +327,10 @@ def make_server(name: str, peer_python: str) -> Server:
             return Cluster(int(nodes), reads="".join(reads))
         case ["quota_node" | "program" | "shop" as module, nodes]:
             return Cluster(int(nodes), f"{__package__}.{module}")
+        case ["redis", "replicas"]:
+            return Redis(is_synced=True, nodes=3)
+        case ["redis", "waitaof"]:
+            return WaitingRedis()
         case ["redis", *always]:
             return Redis(is_synced=bool(always))
         case ["pyraft", nodes]:

@@ -17,7 +17,10 @@ from pyraft_fast._tools.bench.generator import Run
 from pyraft_fast._tools.bench.processes import CpuMeter, available_bytes
 from pyraft_fast._tools.bench.servers import FAILURES, Cluster, Server, make_server
 
-PEERS: Final = ("redis-always", "redis", "etcd", "pyraft-1", "pyraft-3", "pysyncobj")
+PEERS: Final = (
+    "redis-always", "redis", "redis-replicas", "redis-waitaof", "etcd", "pyraft-1", "pyraft-3",
+    "pysyncobj",
+)  # fmt: skip
 BEFORE: Final = ", before"  # ends the titles of the other build's servers
 WARM_UP_SHARE: Final = 0.25  # of a run's length
 QUIET_SECONDS: Final = 0.03
@@ -49,6 +52,7 @@ class Figure:
     unit: str
     metric: str
     runs: list[Run]
+    nodes: int = 1
 
     def median(self, metric: str = "") -> float:
         """Return the median of the figure's metric, or of another one that its runs have."""
@@ -76,7 +80,10 @@ class Session:
     def record(self, row: str, server: Server, unit: str, *values: float) -> None:
         """Keep a figure that consists of plain values."""
         runs = [{"value": value} for value in values]
-        self.figures.append(Figure(self.suite, row, server.title, unit, "value", runs))
+        self._keep(row, server, unit, "value", runs)
+
+    def _keep(self, row: str, server: Server, unit: str, metric: str, runs: list[Run]) -> None:
+        self.figures.append(Figure(self.suite, row, server.title, unit, metric, runs, server.nodes))
 
     def has_memory_for(self, keys: int) -> bool:
         """Whether that many keys, counted over all nodes, fit in memory. If not, add a note."""
@@ -150,7 +157,7 @@ class Session:
                 _wait_until_quiet(server, self.options.seconds)
         unit = "/s" if metric == "rate" else " µs"
         for server, (_, *counted) in runs.items():
-            self.figures.append(Figure(self.suite, row, server.title, unit, metric, counted))
+            self._keep(row, server, unit, metric, counted)
 
     def _announce(self, text: str) -> None:
         self.progress.write(f"{self.suite}: {text}\n")

@@ -17,9 +17,11 @@ from pyraft_fast._tools.bench.session import Session
 from pyraft_fast._tools.bench.workloads import Workload
 
 REDIS: Final = ("redis-always", "redis")
+REPLICATED: Final = ("redis-replicas", "redis-waitaof")
 ONE_NODE: Final = (*REDIS, "ours-1")
-USUAL: Final = (*REDIS, "ours-1", "ours-3")
-WITH_QUOTAS: Final = (*REDIS, "quota_node-1", "quota_node-3")
+USUAL: Final = (*ONE_NODE, "redis-replicas", "ours-3")
+WITH_WAITAOF: Final = (*ONE_NODE, *REPLICATED, "ours-3")
+WITH_QUOTAS: Final = (*REDIS, "quota_node-1", *REPLICATED, "quota_node-3")
 PIPELINE: Final = 16
 PEER_KEYS: Final = 1000  # few, since some peers take a minute for more
 DATA_BYTES_MAX: Final = 64 << 20  # of all large values together
@@ -83,7 +85,7 @@ def _table(session: Session) -> None:
         *(load(name) for name in ("GET", "SET")),
         *(load(name, depth=PIPELINE) for name in ("GET", "SET", "transaction", "HGETALL", "HSET")),
     )
-    _rates(session, USUAL, rows | _three_loads(keys, "Lua script") | _binary_rows(keys))
+    _rates(session, WITH_WAITAOF, rows | _three_loads(keys, "Lua script") | _binary_rows(keys))
     _rates(session, WITH_QUOTAS, _three_loads(keys, "Python handler"))
 
 
@@ -95,7 +97,7 @@ def _program(session: Session) -> None:
     names = ["program-1", "program-3"]
     try:
         importlib.import_module("redis")
-        names[:0] = REDIS
+        names = [*REDIS, "program-1", "redis-replicas", "program-3"]
     except ImportError:
         session.note("install redis-py to compare a program's own calls with it")
     calls = (("read", False, None), ("read at lease", False, "lease"), ("write", True, None))
@@ -103,9 +105,7 @@ def _program(session: Session) -> None:
         for title, is_write, level in calls:
             for is_follower in (False, True):
                 row = f"a program's own {title}" + (", on a follower" if is_follower else "")
-                able = [
-                    s for s in servers if s.nodes > 1 or isinstance(s, Redis) or not is_follower
-                ]
+                able = [server for server in servers if server.nodes > 1 or not is_follower]
                 measure = partial(_own_calls, is_write, level, is_follower)
                 session.compare(row, able, measure, "p50_us")
 
@@ -136,19 +136,20 @@ def _latency(session: Session) -> None:
             highest[server] = _load(workload, server, session.options.seconds)["rate"]
         return _load(workload, server, seconds, highest[server] * percent / 100)
 
-    with session.running(session.servers(USUAL)) as servers:
+    with session.running(session.servers(WITH_WAITAOF)) as servers:
         for percent in (10, 25, 50, 75, 90):
             row = f"p99 of SET at {percent} % of the highest rate"
             session.compare(row, servers, partial(measure, percent), "p99_us")
 
 
 def _reads(session: Session) -> None:
-    names = (*REDIS, "ours-3", "ours-3-lease", "ours-3-local")
+    names = (*REDIS, "redis-replicas", "ours-3", "ours-3-lease", "ours-3-local")
     _rates(session, names, _both_depths(session.options.keys, "GET"))
 
 
 def _commands(session: Session) -> None:
-    _rates(session, (*REDIS, "ours-3"), _both_depths(session.options.keys, *COMMANDS))
+    names = (*REDIS, *REPLICATED, "ours-3")
+    _rates(session, names, _both_depths(session.options.keys, *COMMANDS))
 
 
 def _custom(session: Session) -> None:
@@ -162,24 +163,24 @@ def _follower(session: Session) -> None:
 
 
 def _peers(session: Session) -> None:
-    names = (*USUAL, "etcd", "pyraft-1", "pyraft-3", "pysyncobj")
+    names = (*WITH_WAITAOF, "etcd", "pyraft-1", "pyraft-3", "pysyncobj")
     keys = min(session.options.keys, PEER_KEYS)
     _rates(session, names, _three_loads(keys, "SET") | _three_loads(keys, "GET"))
 
 
 def _nodes(session: Session) -> None:
-    names = (*USUAL, "ours-5", "ours-7")
+    names = (*WITH_WAITAOF, "ours-5", "ours-7")
     _rates(session, names, _both_depths(session.options.keys, "SET", "GET"))
 
 
 def _clients(session: Session) -> None:
     loads = (Workload("SET", session.options.keys, count) for count in (1, 10, 50, 200, 1000))
-    _rates(session, USUAL, _rows(*loads))
+    _rates(session, WITH_WAITAOF, _rows(*loads))
 
 
 def _pipeline(session: Session) -> None:
     loads = (Workload("SET", session.options.keys, depth=2**power) for power in range(8))
-    _rates(session, USUAL, _rows(*loads))
+    _rates(session, WITH_WAITAOF, _rows(*loads))
 
 
 def _value(session: Session) -> None:
@@ -187,7 +188,7 @@ def _value(session: Session) -> None:
     for size in (4**power for power in range(2, 11)):
         keys = min(session.options.keys, DATA_BYTES_MAX // size)
         rows[f"SET of {size:,} bytes"] = Workload("SET", keys, value_bytes=size)
-    _rates(session, USUAL, rows)
+    _rates(session, WITH_WAITAOF, rows)
 
 
 def _keys(session: Session) -> None:

@@ -56,25 +56,26 @@ class Request(NamedTuple):
 
     text: str
     setup: str = ""
+    is_stored: bool = True  # it changes the data
 
 
 REQUESTS: Final = {
     "SET": Request(SET, SET),
-    "GET": Request(f"GET key:{NUMBER}", SET),
+    "GET": Request(f"GET key:{NUMBER}", SET, is_stored=False),
     "binary SET": Request(BINARY_SET, BINARY_SET),
-    "binary GET": Request(f"GET binary:{NUMBER}", BINARY_SET),
+    "binary GET": Request(f"GET binary:{NUMBER}", BINARY_SET, is_stored=False),
     "transaction": Request(f"MULTI; {SET}; INCR counter:{NUMBER}; EXEC", SET),
     "HSET": Request(f"HSET hash:{NUMBER} c c:{NUMBER}", NEW_HASH),
-    "HGETALL": Request(f"HGETALL hash:{NUMBER}", NEW_HASH),
+    "HGETALL": Request(f"HGETALL hash:{NUMBER}", NEW_HASH, is_stored=False),
     "INCR": Request(f"INCR counter:{NUMBER}"),
     "MSET": Request("MSET " + " ".join(f"{word} {VALUE}" for word in FIVE)),
     "RPUSH and LPOP": Request(f"RPUSH queue {VALUE}; LPOP queue"),
-    "LRANGE": Request("LRANGE list 0 99", f"RPUSH list {VALUE}"),
+    "LRANGE": Request("LRANGE list 0 99", f"RPUSH list {VALUE}", is_stored=False),
     "SADD and SREM": Request(f"SADD set:{NUMBER} f; SREM set:{NUMBER} f", NEW_SET),
-    "SISMEMBER": Request(f"SISMEMBER set:{NUMBER} c:{NUMBER}", NEW_SET),
+    "SISMEMBER": Request(f"SISMEMBER set:{NUMBER} c:{NUMBER}", NEW_SET, is_stored=False),
     "ZINCRBY": Request(f"ZINCRBY zset:{NUMBER} 1 c:{NUMBER}", NEW_ZSET),
     "XADD": Request(f"XADD stream MAXLEN ~ 10000 * field {VALUE}"),
-    "PUBLISH": Request(f"PUBLISH news {VALUE}"),
+    "PUBLISH": Request(f"PUBLISH news {VALUE}", is_stored=False),
     "Lua script": Request(f"EVALSHA {SCRIPT_SHA} 1 {CHARGE}", f'EVAL "{SCRIPT}" 1 {CHARGE}'),
     "Python handler": Request(f"CHARGE {CHARGE}", f"CHARGE {CHARGE}"),
     "limiter in Lua": Request(f"EVALSHA {LIMITER_SHA} 1 {ALLOW}", f'EVAL "{LIMITER}" 1 {ALLOW}'),
