@@ -71,7 +71,7 @@ VERSION_LEVEL_7 = 4  # likewise for release 0.6
 VERSION_SEEDED = 5  # includes a seed, which release 0.8 would ignore
 # From level 10 on, the version is the level. A release that opened a snapshot of a later level
 # would run new writes by its own rules, and they would give other results in a replay.
-VERSIONS_BY_LEVEL = range(10, 11)
+VERSIONS_BY_LEVEL = range(10, 12)
 VERSIONS_KNOWN = (*range(VERSION, VERSION_SEEDED + 1), *VERSIONS_BY_LEVEL)
 
 _SYNC_BYTES = 1 << 20

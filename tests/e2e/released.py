@@ -29,6 +29,7 @@ PREVIOUS: Final = {
     7: "005cfcc",
     8: "9a0efaf",
     9: "fa109ef",
+    10: "5e8a682",
 }
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """

@@ -126,7 +126,7 @@ def test_the_release_before_does_not_serve_once_the_level_has_risen(tmp_path: Pa
         assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
         third.env = old
         third.start()
-        eventually(lambda: "needs release 0.10" in third.text(), what=third.text)
+        eventually(lambda: "needs release 0.11" in third.text(), what=third.text)
         # It stops, unless it has heard from the newer nodes first. Then it answers LOADING.
         with pytest.raises((redis.ConnectionError, redis.BusyLoadingError)):
             ask(third, "GET", "key")
