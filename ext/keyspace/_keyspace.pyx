@@ -21,6 +21,7 @@ They are all included here, and share one namespace. Start with `_keyspace_track
     who may change what      tracker, reading, slots, deadlines
     checking write handlers  handler, notes, writing, storable, sharing, enums, answers
     comparing nodes          digest, changes, outcome, full_check, depth
+    the time of a command    moments
     WATCH, blocked clients   listeners
     saving memory            packed, views, strings, raw
     avoiding pauses          _growing.pxi, growth, freeing
@@ -179,6 +180,7 @@ include "_keyspace_growth.pxi"
 include "_keyspace_strings.pxi"
 include "_keyspace_views.pxi"
 include "_keyspace_raw.pxi"
+include "_keyspace_moments.pxi"
 include "_keyspace_outcome.pxi"
 include "_keyspace_sharing.pxi"
 include "_keyspace_answers.pxi"

@@ -118,7 +118,7 @@ cdef class Outcome:
 
 @cython.final
 cdef class OutcomeHandler:
-    """Wraps a write handler, and adds each of its runs to the entry's outcome.
+    """Wraps a write handler, gives each of its runs a moment, and adds it to the entry's outcome.
 
     Use `call` in place of the handler. Python calls a bound method faster than a `__call__`.
     """
@@ -128,9 +128,13 @@ cdef class OutcomeHandler:
     cdef int kind
     cdef object run
     cdef Outcome outcome
+    cdef Moments moments
 
-    def __init__(self, str name, int kind, run, Outcome outcome not None, /):
-        self.name, self.kind, self.run, self.outcome = name, kind, run, outcome
+    def __init__(
+        self, str name, int kind, run, Outcome outcome not None, Moments moments not None, /
+    ):
+        self.name, self.kind, self.run = name, kind, run
+        self.outcome, self.moments = outcome, moments
         self.start = mixed(IS_COMMAND, digest_value(name, 0))
 
     def call(self, node, words, /):
@@ -139,6 +143,8 @@ cdef class OutcomeHandler:
         cdef bint has_failed = True
         cdef depth_t depth = depth_reset()  # so that all nodes hit the recursion limit alike
         outcome.is_open, outcome.word, outcome.subject = True, self.start, None
+        if self.kind != RUNS_MACHINE:  # that has run already, at the moment that it reserved
+            self.moments.advance()
         try:
             result = self.run(node, words)
             has_failed = False

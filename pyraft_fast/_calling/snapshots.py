@@ -131,6 +131,7 @@ def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
     # agreed to follow. We must read the data by the same rules.
     if meta.agreement:
         main.agree(read_agreement(meta.agreement))
+    main.moments.load(meta.moment_us)
     return main
 
 

@@ -88,6 +88,7 @@ class Meta(NamedTuple):
     agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
     level       chooses the file's version; the cluster's level may differ, so ask `agreement`
     seed        of the commands' random numbers; b"" if the cluster has none yet
+    moment_us   the latest time that a program has seen, on the log's clock; 0 below level 11
     """
 
     cluster: int
@@ -101,6 +102,7 @@ class Meta(NamedTuple):
     agreement: bytes = b""
     level: int = 0
     seed: bytes = b""
+    moment_us: int = 0
 
 
 @runtime_checkable
@@ -252,7 +254,7 @@ def _encode_meta(meta: Meta) -> bytes:
     ]
     values = meta._asdict() | {"magic": MAGIC, "version": _version_of(meta), "sessions": sessions}
     values |= {"is_level_6": meta.level >= 6, "is_level_7": meta.level >= 7}  # for release 0.9
-    for name in ("agreement", "level", "is_level_6", "is_level_7", "seed"):
+    for name in ("agreement", "level", "is_level_6", "is_level_7", "seed", "moment_us"):
         if not values[name]:  # older versions lack these
             del values[name]
     try:

@@ -1,10 +1,12 @@
-"""Scripts that need more than the base of their budget, beside endless ones and searches."""
+"""Scripts that need more than the base of their budget, beside other scripts."""
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._commands.state.rules import MOMENTS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS
 from tests.sim.kinds import Client, Kind
 
@@ -46,6 +48,11 @@ SEARCH: Final = """
     redis.call('set', KEYS[3], struct.pack('BBBs', pages, removed, takes_hex, table.concat(fields)))
     return {#fields, pages, removed, takes_hex}
 """
+# Each call replaces a name that is made of the time, and says whether that name is new.
+STAMP: Final = """
+    local name = table.concat(redis.call('time'), '.')
+    return redis.call('getset', KEYS[1], name) ~= name
+"""
 
 
 class Backlogs(Kind):
@@ -56,6 +63,21 @@ class Backlogs(Kind):
     def begin(self) -> None:
         self.jobs, self.filled = self.key("backlog"), self.key("backlog filled")
         self.spawn(self._work())
+        self.spawn(self._stamp())
+
+    async def _stamp(self) -> None:
+        """Send scripts and handlers together, so that they share an entry."""
+        client = Client(self.lines)
+        commands = [
+            ("eval", STAMP, 1, self.key("script time")),
+            ("note_time", self.key("handler time")),
+        ]
+        while await self.think(0.1):
+            level = re.search(r"raft_level:(\d+)", str(await client.ask("info", "raft")))
+            sent = [await client.send(*self.random.choice(commands)) for _ in range(4)]
+            answers = [await answer for answer in sent]
+            if level and int(level[1]) >= MOMENTS:
+                self.require(None not in answers, "each command has its own moment", answers)
 
     async def _work(self) -> None:
         client = Client(self.lines)

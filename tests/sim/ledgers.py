@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Annotated, Any, Final
 from uuid import uuid4
 
@@ -17,6 +18,7 @@ from msgspec.msgpack import decode
 
 from pyraft_fast import Index, Machine, Stored, Table, read, write
 from pyraft_fast._commands.envelope import session_name, unwrap_answer, wrap_answer
+from pyraft_fast._commands.state.rules import MOMENTS
 from pyraft_fast._commands.words import raw
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
@@ -54,6 +56,7 @@ class Ledger(Machine):
     bookings: dict[str, Booking]
     by_number: Index[Booking] = Index("bookings", "number")
     count: int = 0
+    booked_at: datetime | None = None
     trail: str = "-" * 600  # long enough to be logged as patches
     wrong: list[str]
     passes: Table[str, int]
@@ -66,6 +69,9 @@ class Ledger(Machine):
             self.wrong.append(f"{name} is booked twice, or the table has another size")
         elif self.by_number.keys(limit=1, reverse=True) != newest:
             self.wrong.append(f"{name} finds an index that differs from its table")
+        if self.now == self.booked_at and self._work.store.level >= MOMENTS:
+            self.wrong.append(f"{name} has the moment of the previous booking")
+        self.booked_at = self.now
         self.count += 1
         self.trail += f"<{name}>"
         at = running_process().loop.time()

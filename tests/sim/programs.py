@@ -52,6 +52,13 @@ def rank(node: Any, key: Key, amount: int) -> list[Any]:
     return node.data["top"]
 
 
+@write_handler
+def note_time(node: Any, key: Key) -> int | None:
+    """A command of every version. It replaces a name made of the time, and gives None if equal."""
+    before, node.data[key] = node.data.get(key), f"{node.now():.6f}"
+    return None if node.data[key] == before else 1
+
+
 class State(str, enum.Enum):
     PAID = "paid"
     SENT = "sent"
@@ -85,7 +92,7 @@ HANDLERS = (
     {"own": changed, "new": first},
     {"new": changed},
 )
-COMMON_HANDLERS = {"draw": draw, "rank": rank, "advance": advance}
+COMMON_HANDLERS = {"draw": draw, "rank": rank, "advance": advance, "note_time": note_time}
 PROGRAMS = range(len(HANDLERS))
 WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
 

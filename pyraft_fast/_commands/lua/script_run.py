@@ -211,8 +211,8 @@ def _do_ping(context: Context, words: Words) -> object:
 
 
 def _do_time(context: Context, words: Words) -> list[str]:
-    seconds, ms = divmod(context.store.wall_ms, 1000)
-    return [str(seconds), str(ms * 1000)]
+    seconds, microseconds = divmod(context.store.moment_us, 1_000_000)
+    return [str(seconds), str(microseconds)]
 
 
 def _publish(handler: Handler) -> Handler:

@@ -62,6 +62,7 @@ class ResultHeader(NamedTuple):
     results: bytes = b""  # msgpack: the result of each call, by its position in the entry
     # Of a change set: each batch's incarnation, start, number and count of calls.
     batches: Sequence[Sequence[int]] = ()
+    moment_us: int = 0  # no call has seen a later time; 0 if the log has passed all that they saw
 
     @property
     def is_handoff(self) -> bool:
@@ -78,8 +79,10 @@ class ResultHeader(NamedTuple):
 
     def encode(self) -> bytes:
         """Encode the header as the first command of an entry's payload."""
-        # Release 0.6 does not know the last field, so it is left out when it is empty.
-        fields = self if self.batches else self[:-1]
+        # Older releases do not know the last two fields, so those are left out when they are empty.
+        fields = list(self)
+        if not self.moment_us:
+            fields = fields[:-1] if self.batches else fields[:-2]
         return system_command([COMPUTED, *fields])
 
 

@@ -197,3 +197,6 @@ KEPT_UNKNOWN: Final = 10  # a machine's write keeps unknown fields even if a han
 RECORDED_DROPS: Final = 10  # the catalog says which removed fields all nodes want deleted
 RESERVED_MEMBERS: Final = 10  # the catalog has the enum members that only some nodes declare
 FROZEN_LEASES: Final = 10  # leases are extended while a migration keeps them from being renewed
+
+# Level 11, release 0.11
+MOMENTS: Final = 11  # no two handlers, scripts or writes of machines see the same microsecond

@@ -42,8 +42,8 @@ class DataView:
         return self.store.ttl
 
     def now(self) -> float:
-        """The time of the current log entry or read, in epoch seconds. For handlers."""
-        return self.store.wall_ms / 1000
+        """The time of the running command, in epoch seconds. No two writes get the same."""
+        return self.store.moment_us / 1_000_000
 
     def check_ttl(self, key: str) -> bool:
         """Whether `key` has no deadline, or one in the future.

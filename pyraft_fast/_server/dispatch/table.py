@@ -520,10 +520,12 @@ class DispatchTable:
 
         Built-in commands are trusted to be deterministic, except for those that run users' scripts.
         """
-        outcome = self._host.store.outcome
-        if not outcome.is_on or (spec.source is Source.BUILT_IN and spec.group != "scripting"):
+        store = self._host.store
+        if not store.outcome.is_on or (
+            spec.source is Source.BUILT_IN and spec.group != "scripting"
+        ):
             return run
-        return OutcomeHandler(name, spec.source, run, outcome).call
+        return OutcomeHandler(name, spec.source, run, store.outcome, store.moments).call
 
     def cache_digested(self, name: str, digested: DigestedCommand, version: int) -> None:
         """Cache the digesting wrapper of a command that was looked up at `version`."""

@@ -162,6 +162,8 @@ class ResultApplier:
 
         if self._parts.data:
             self._parts.flush()
+        if header.moment_us:
+            self._store.moments.observe(header.moment_us)
         self._entry_id = self._state[ID] = header.id
         return change_set
 

@@ -411,7 +411,7 @@ class MachineWriteDriver:
     def _seal(self, entry: PendingEntry) -> None:
         """Finish an entry whose calls have run, and propose it once the time they saw has come."""
         seen_ms = entry.execution.now_ms
-        entry.seal(self._new_entry_id(), self._monotonic())
+        entry.seal(self._new_entry_id(), self._monotonic(), self._store.moments.unlogged_us())
 
         ran_ahead = entry.ahead_ms and self._pipeline.is_leader
         wait_ms = seen_ms - self._log_time_ms() if ran_ahead else 0

@@ -54,7 +54,7 @@ cdef class PendingEntry(CallTally):
     @cython.locals(uses_number=bint)
     cpdef add_result(self, Result result, NumberedWrite write)
     @cython.locals(execution=Execution)
-    cpdef seal(self, entry_id, double now)
+    cpdef seal(self, entry_id, double now, moment_us)
     cdef list _listed_batches(self)
     @cython.locals(pieces=list)
     cdef _proposal_with(self, header)

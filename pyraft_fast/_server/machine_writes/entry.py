@@ -291,7 +291,7 @@ class PendingEntry(CallTally):
 
     # Finishing. Each of the next three methods sets `proposal`.
 
-    def seal(self, entry_id: bytes, now: float) -> None:
+    def seal(self, entry_id: bytes, now: float, moment_us: int) -> None:
         """Put the results in front of the batches. `entry_id` will be the id of the new state."""
         execution = self.execution
         self.execution = NO_EXECUTION  # the results may be large, so we keep only their bytes
@@ -315,6 +315,7 @@ class PendingEntry(CallTally):
             len(self.parts),
             last_part,
             self._listed_batches(),
+            moment_us,
         )
         self.proposal = self._proposal_with(header)
 

@@ -121,7 +121,12 @@ class Journal:
             self._versions = versions
             self.replaced()
         updates, self._updates = self._updates, []
-        soon(self._loop, self._send, [store.version, store.now_ms, updates])
+        soon(self._loop, self._send, [store.version, store.now_ms, updates, *self._moment()])
+
+    def _moment(self) -> list[int]:
+        """The last argument of a message. Below level 11, a client may be too old to take it."""
+        latest_us = self.store.moments.latest_us
+        return [latest_us] if latest_us else []
 
     def copy(self, subscriber: Subscriber) -> None:
         """Give a subscriber the machines as they are now. Raises TryAgain during a migration."""
@@ -155,7 +160,8 @@ class Journal:
             )
             for store in stores
         ]
-        begin = frame("begin", store.agreement.encode(), store.version, store.now_ms)
+        agreement = store.agreement.encode()
+        begin = frame("begin", agreement, store.version, store.now_ms, *self._moment())
         loaded = frame("loaded", feed.cluster(), missing)
 
         def frames() -> Iterator[bytes]:

@@ -40,7 +40,7 @@ class Mirror:
         self._waits: dict[asyncio.Future[None], Wait] = {}
         self._failures: dict[str, int] = {}  # `BoundCommand` counts errors here; nothing reads them
 
-    def begin(self, agreement: bytes, version: int, now_ms: int) -> None:
+    def begin(self, agreement: bytes, version: int, now_ms: int, moment_us: int = 0) -> None:
         """Drop the old copy, and adopt the owner's rules, position in the log, and time."""
         self.invalidate()
         store = self._store
@@ -55,6 +55,7 @@ class Mirror:
         store.agree(read_agreement(agreement))
         store.version = version
         store.now_ms = now_ms
+        store.moments.load(moment_us)
         self._history = []
 
     def add_items(self, title: str, items: list[list[Any]]) -> None:
@@ -93,10 +94,13 @@ class Mirror:
         self._machines.feed.restore((missing[0], missing[1]), records)
         self.cluster, self.is_loaded = cluster, True
 
-    def update(self, version: int, now_ms: int, updates: list[list[Any]]) -> None:
+    def update(
+        self, version: int, now_ms: int, updates: list[list[Any]], moment_us: int = 0
+    ) -> None:
         """Store the changes of some commands, and wake the conditions that have looked at them."""
         touched: set[Any] = set()
         self._store.now_ms = now_ms
+        self._store.moments.load(moment_us)
         for entry, title, changes, deadlines, removed in updates:
             part = self._parts.get(title)
             if part is None:  # the owner runs another version of the program

@@ -58,12 +58,13 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
+MICROSECOND: Final = timedelta(microseconds=1)
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]*")
 
 
-@lru_cache(maxsize=1)  # all writes of a batch ask for the same time
-def _time_at(wall_ms: int) -> datetime:
-    return EPOCH + timedelta(milliseconds=wall_ms)
+@lru_cache(maxsize=1)  # a command may ask many times
+def _time_at(epoch_us: int) -> datetime:
+    return EPOCH + MICROSECOND * epoch_us
 
 
 class NothingYet(BaseException):
@@ -340,8 +341,8 @@ class Machine:
 
     @property
     def now(self) -> datetime:
-        """The time of the command by the cluster's clock, which also decides when items expire."""
-        return _time_at(self._work.store.wall_ms)
+        """The time of the command by the cluster's clock. No two writes get the same."""
+        return _time_at(self._work.moment_us())
 
     @property
     def random(self) -> random.Random:

@@ -17,6 +17,7 @@ cdef class MachineTransaction:
     cdef public bint is_write, is_snapshot, keeps_fetched
     cdef public object thread
     cdef public int level
+    cdef long long _moment_us
     cdef readonly MachineRules rules
     cdef object _rules_of, _on_level
     cdef public dict resets

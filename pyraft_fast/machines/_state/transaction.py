@@ -96,6 +96,7 @@ class MachineTransaction:
         self.command = ""
         self.is_open = False
         self.is_write = False
+        self._moment_us = 0  # once it has reserved one
         self.write_sets: tuple[WriteSet, ...] = ()  # one for each store that it has used
         # If it may block, the keys of all that it has read. A change to one wakes it.
         self.read_set: list[Any] | None = None
@@ -185,11 +186,21 @@ class MachineTransaction:
         self.is_write = is_write
         self.read_set = [] if may_wait else None
         self.pending_exception = None
+        self._moment_us = 0
         self.follow_level()
         if self.resets:
             for reset in self.resets.values():
                 reset()
         self.is_open = True
+
+    def moment_us(self) -> int:
+        """The wall-clock time that the running command sees, in epoch microseconds."""
+        store = self.store
+        if self.captured is None:  # a read, or a write inside a handler
+            return store.moment_us
+        if not self._moment_us:
+            self._moment_us = store.moments.reserve(store.now_ms)
+        return self._moment_us + store.shift_ms * 1000
 
     def settle(self) -> bool:
         """Encode the changes, and return whether there are any. Raises CommandError."""

@@ -88,7 +88,9 @@ def effects(node: FakeNode, words: list[Any]) -> tuple[object, ...]:
     """The reply of a command, and everything about it that nodes compare."""
     store = node.store
     store.tracker.digest.begin()
-    handler = OutcomeHandler("", BUILT_IN, lambda _, words: node.ask(*words), store.outcome)
+    handler = OutcomeHandler(
+        "", BUILT_IN, lambda _, words: node.ask(*words), store.outcome, store.moments
+    )
     reply = handler.call(node, words)
     digest = store.tracker.digest.end("", store.data, store.deadlines)
     assert not has_raw(reply) or SPECS[words[0]].entry[0] is not SPECS[words[0]].function

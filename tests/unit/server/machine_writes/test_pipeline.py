@@ -73,7 +73,7 @@ class Leader:
             change = store_change("shop", {name: value}, {}, ())
             entry.add_result(answer_result(None, [change], []), write)
             entry.execution.end_slice(False, until_ms)
-            entry.seal(entry_id.encode(), seconds)
+            entry.seal(entry_id.encode(), seconds, 0)
             entry.enter("proposed")
             self.entries[entry_id] = entry
             proposed.append(f"{entry_id} on {entry.base.decode()}")

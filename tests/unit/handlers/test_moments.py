@@ -1,0 +1,126 @@
+"""Each command sees a microsecond of its own, also if it shares its log entry with others."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+import pytest
+
+from pyraft_fast import Machine, raft, read, write
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.state.view import DataView
+from pyraft_fast._storage.snapshot import read_meta
+from pyraft_fast.testing import Cluster, _consensus
+from tests.unit.server.fake import FakeLog, running
+
+TIME = "local time = redis.call('time') return time[1] * 1000000 + time[2]"
+SCRIPT = f'EVAL "{TIME}" 0'
+
+
+def stamp(node, words):
+    first = DataView.now(node)
+    assert DataView.now(node) == first
+    return round(first * 1e6)
+
+
+def end(node, words):
+    node.store.set_ttl("k", DataView.now(node))
+
+
+def serving(folder, log):
+    """A node whose log stamps every entry with the same millisecond."""
+    log.level = LEVEL
+    return running(folder, log)
+
+
+def add_handlers(node):
+    node.worker.handler["stamp"] = [stamp, "we", 0, 0]
+    node.worker.handler["peek"] = [stamp, "r", 0, 0]
+
+
+def test_scripts_and_handlers_get_successive_microseconds(tmp_path):
+    with serving(tmp_path, FakeLog()) as node, node.client() as client:
+        add_handlers(node)
+        times = client.ask("STAMP", SCRIPT, "STAMP") + client.ask(SCRIPT, "STAMP")
+        times += client.ask("MULTI", "STAMP", "SET a 1", SCRIPT, "EXEC")[-1][::2]
+        assert times == list(range(times[0], times[0] + 7))
+
+
+def test_a_read_sees_the_latest_moment_and_uses_none_up(tmp_path):
+    with serving(tmp_path, FakeLog()) as node, node.client() as client:
+        add_handlers(node)
+        client.ask("STAMP")
+        first, *reads, last = client.ask("STAMP", "PEEK", f'EVAL_RO "{TIME}" 0', "STAMP")
+        assert (reads, last, client.ask("PEEK")) == ([first, first], first + 1, last)
+
+
+def test_a_moment_does_not_depend_on_who_has_asked_before(tmp_path):
+    """A handler may log the time on the leader alone."""
+    with serving(tmp_path, FakeLog()) as node, node.client() as client:
+        add_handlers(node)
+        first, _, last = client.ask("STAMP", "EVAL 'return 1' 0", "STAMP")
+        assert last == first + 2
+
+
+def test_a_deadline_of_now_has_passed_however_full_the_entry(tmp_path):
+    with serving(tmp_path, FakeLog()) as node, node.client() as client:
+        node.worker.handler["end"] = [end, "we", 0, 0]
+        assert client.ask("SET k 1", *[SCRIPT] * 700, "END", "GET k")[-1] is None
+
+
+def test_a_snapshot_has_the_latest_moment(tmp_path):
+    log = FakeLog()
+    with serving(tmp_path, log) as node, node.client() as client:
+        *_, before, _ = client.ask(SCRIPT, SCRIPT, SCRIPT, "SAVE")
+    path, log.snapshot_index, _ = log.snapshots[-1]
+    log.snapshot_path = path
+    assert read_meta(path).moment_us % 1000 == 2
+    with serving(tmp_path, log) as node, node.client() as client:
+        assert client.ask(SCRIPT) == before + 1
+
+
+@pytest.mark.parametrize(
+    ("level", "back_ms", "change_us"),
+    [(11, 300, 0), (11, 3_600_000, -3_600_000_000), (10, 1, -1000)],
+)
+def test_moments_wait_for_a_corrected_drift_and_follow_a_clock_that_was_set(
+    level, back_ms, change_us
+):
+    store = Store()
+    store.agree(Agreement(level, shift_ms=10**12))
+    store.begin(5000)
+    before = store.moment_us
+    store.agree(Agreement(level, shift_ms=10**12 - back_ms))
+    assert store.moment_us == before + change_us
+    store.begin(6000)
+    assert store.moment_us == before + 1_000_000 - back_ms * 1000
+
+
+class Chat(Machine):
+    lines: dict[datetime, str]
+
+    @write
+    def say(self, text: str) -> None:
+        assert self.now == self.now
+        self.lines[self.now] = text
+
+    @read
+    def so_far(self) -> list[str]:
+        return [self.lines[time] for time in sorted(self.lines) if time <= self.now]
+
+
+@raft.write_handler
+def relay(node, text: str):
+    node.get_handler_func("chat.say")(node, ["chat.say", text])
+
+
+def test_the_writes_of_a_machine_get_moments_that_all_nodes_go_on_from(monkeypatch):
+    with Cluster(Chat, handlers=[relay]) as cluster:
+        monkeypatch.setattr(_consensus, "ENTRY_SECONDS", 0)  # all entries share a millisecond
+        for event in (bool, cluster.change_leader, cluster.restart):
+            event()
+            cluster[Chat].say("computed")
+            cluster[Chat].say("computed")
+            cluster.command("relay", "in a handler")
+        assert cluster[Chat].so_far() == ["computed", "computed", "in a handler"] * 3
