@@ -19,6 +19,7 @@ from pyraft_fast._base.limits import SCRIPT_STEPS_MAX
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.strings import find_string
 from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.words import NOVALUES, Words, integer, option, read_scan
@@ -89,6 +90,23 @@ def search(context: Context, words: Words, reply: object) -> int:
     return size_of(context, words[1]) // (1 if is_miss else 4)
 
 
+def position(context: Context, words: Words, reply: object) -> int:
+    """LPOS reads up to its match, or up to its MAXLEN."""
+    steps = search(context, words, reply)
+    if context.store.level < rules.SCRIPT_ALLOWANCES:
+        return steps
+
+    options = dict(zip(map(option, words[3::2]), words[4::2], strict=False))
+    with suppress(CommandError):
+        if type(reply) is int and integer(options.get("RANK", "1")) < 0:
+            return min(steps, size_of(context, words[1]) - reply)
+        if type(reply) is int:
+            return min(steps, reply)
+        if (count_max := integer(options.get("MAXLEN", "0"))) > 0:
+            return min(steps, count_max)
+    return steps
+
+
 def pending(context: Context, words: Words, reply: Sized | None) -> int:
     """With IDLE, a reply shorter than asked for means that all pending entries were read."""
     if reply is None or len(words) < 8 or option(words[3]) != "IDLE" or len(reply) >= int(words[7]):
@@ -140,3 +158,8 @@ def page(context: Context, words: Words, reply: object) -> int:
         options = read_scan(words, 2, "TYPE") if is_keyspace else read_scan(words, 3, NOVALUES)
         size = min(size, options[1])
     return 200 + 12 * size
+
+
+# Programs use these commands once per element of a large collection, since in Redis their work does
+# not grow with it. See `lua.budget` for what that changes.
+BOUNDED_PRICES: Final = (area, random_pick, subsequence)

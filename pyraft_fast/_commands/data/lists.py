@@ -534,7 +534,7 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     "6.0.6",
     "Finds an element.",
     complexity=LINEAR,
-    price=costs.search,
+    price=costs.position,
     values=slice(2, 3),
 )
 def do_lpos(context: Context, words: Words) -> int | list[int] | None:

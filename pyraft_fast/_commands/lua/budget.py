@@ -4,6 +4,10 @@ Queues move their whole backlog in one script, so no fixed limit can tell work f
 Each key adds to the budget once, by the size that it had before the script first named it. What the
 script creates adds nothing, so an endless loop still ends.
 
+One PFMERGE has a higher price than an element adds, and giving every element that much would let
+an endless loop run a hundred times as long. So elements also fill an *allowance*, which pays only
+for commands that do a bounded amount of work.
+
 Counting a collection's elements is cheap. Weighing them takes a pass over all of them, which a
 script that pops one job of a million must not pay for. So collections are weighed only once the
 script has received many bytes.
@@ -23,6 +27,8 @@ from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._keyspace import StringView
 
 ELEMENT_STEPS: Final = 1000  # BullMQ takes about 400 to remove a job
+BOUNDED_STEPS_MAX: Final = 20_000  # the most that one command takes from the allowance
+ELEMENT_ALLOWANCE_STEPS: Final = 4 * BOUNDED_STEPS_MAX
 ELEMENT_MEMORY_BYTES: Final = 512
 BYTE_STEPS: Final = 4
 BYTE_MEMORY_BYTES: Final = 4  # a text, a changed copy, and as much garbage
@@ -48,6 +54,7 @@ class Budget:
         self._left: dict[Store, tuple[VisitedKeys, int]] = {}
         self._moved: set[str] = set()  # names that the script may have filled in any database
 
+        self.element_count = 0
         self.steps = 0
         self.memory_bytes = 0
         self._is_weighing = False
@@ -58,6 +65,7 @@ class Budget:
         """Start with nothing on top of the base."""
         self._store = store
         self._unlisted_count = len(store.data)
+        self.element_count = 0
         self.steps = 0
         self.memory_bytes = 0
         self._is_weighing = False
@@ -75,6 +83,7 @@ class Budget:
 
     def add(self, element_count: int, size_bytes: int) -> None:
         """Allow for work on this much data."""
+        self.element_count += element_count
         self.steps += ELEMENT_STEPS * element_count + BYTE_STEPS * size_bytes
         self.memory_bytes += ELEMENT_MEMORY_BYTES * element_count + BYTE_MEMORY_BYTES * size_bytes
 

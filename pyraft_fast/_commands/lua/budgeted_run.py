@@ -8,12 +8,19 @@ from pyraft_fast._base.limits import REPLY_BYTES_MAX, SCRIPT_GROWN_MEMORY_BYTES_
 from pyraft_fast._base.refusals import is_reply_too_long
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.costs import size_of
-from pyraft_fast._commands.lua.budget import Budget
+from pyraft_fast._commands.lua.budget import (
+    BOUNDED_STEPS_MAX,
+    ELEMENT_ALLOWANCE_STEPS,
+    ELEMENT_STEPS,
+    Budget,
+)
 from pyraft_fast._commands.lua.script_run import SCRIPT_COMMANDS, ScriptCommand, ScriptRun
 from pyraft_fast._commands.lua.sizes import weigh
 from pyraft_fast._commands.lua.values import as_parsed, parse
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.script_limits import (
     SHARED_SETTINGS,
+    STOPPED,
     base_steps,
     extra_steps_at_stop,
 )
@@ -68,6 +75,7 @@ class BudgetedRun(ScriptRun):
         self._base_memory_bytes = self.memory_bytes_max
         self._reply_bytes_max: int = REPLY_BYTES_MAX
         self._next_grant_steps = GRANT_STEPS_MIN
+        self._used_allowance_steps = 0
         self._is_write = False  # the current command
 
         self._budget.begin(store, self.steps_max)
@@ -90,7 +98,7 @@ class BudgetedRun(ScriptRun):
         command, budget = self._admit(words), self._budget
         self._visit_keys(command, words)
         self._grant()
-        if command.name == "lrem" and self._removes_near_end(words):
+        if command.edits_at_match and self._matches_near_end(command, words):
             self.steps = NEAR_STEPS
             reply = self._run(command, words)
         else:
@@ -116,14 +124,37 @@ class BudgetedRun(ScriptRun):
             for key in command.keys_in(words):
                 self._budget.visit(key, command.may_create)
 
-    def _removes_near_end(self, words: list[Any]) -> bool:
-        """Whether an LREM is over after a few elements of a long list.
+    def _charge(self, command: ScriptCommand, steps: int) -> None:
+        """Take a price from the allowance if that can pay it, and otherwise from the steps."""
+        if command.is_bounded or steps <= BOUNDED_STEPS_MAX:
+            used_steps = self._used_allowance_steps + min(steps, BOUNDED_STEPS_MAX)
+            if used_steps <= self._allowance_steps():
+                self._used_allowance_steps = used_steps
+                return
+        super()._charge(command, steps)
+
+    def _allowance_steps(self) -> int:
+        if self.level < rules.SCRIPT_ALLOWANCES:
+            return -1
+        count = self._budget.element_count
+        if self._store.has_database(STOPPED):
+            steps_at_stop = extra_steps_at_stop(self._store.databases, self._name)  # see `_grant`
+            if steps_at_stop is not None:
+                count = min(count, steps_at_stop // ELEMENT_STEPS)
+        return count * ELEMENT_ALLOWANCE_STEPS
+
+    def _matches_near_end(self, command: ScriptCommand, words: list[Any]) -> bool:
+        """Whether an LREM or LINSERT is over after a few elements of a long list.
 
         Its usual price grows with the list, so no budget would let a script empty one that way.
         """
+        is_removal = command.name == "lrem"
+        if not is_removal and self.level < rules.SCRIPT_ALLOWANCES:
+            return False
         if size_of(self._context, words[1]) <= 10 * NEAR_PLACES:
             return False
-        search = ["lpos", words[1], words[3], "rank", words[2], "maxlen", str(NEAR_PLACES)]
+        rank = words[2] if is_removal else "1"
+        search = ["lpos", words[1], words[3], "rank", rank, "maxlen", str(NEAR_PLACES)]
         try:
             return SCRIPT_COMMANDS["lpos"].function(self._context, search) is not None
         except RaftException:  # a count of 0, or an error that LREM reports itself

@@ -12,7 +12,13 @@ from pyraft_fast._commands.acl.run_as import may_call
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data import pubsub
-from pyraft_fast._commands.data.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
+from pyraft_fast._commands.data.costs import (
+    BOUNDED_PRICES,
+    COMMAND_STEPS_MAX,
+    GROUP_STEPS,
+    each_argument,
+    size_of,
+)
 from pyraft_fast._commands.data.data_commands import MODULES
 from pyraft_fast._commands.gate import out_of_memory, signature_of
 from pyraft_fast._commands.growth import may_grow
@@ -119,31 +125,34 @@ class ScriptRun(ReplyJournal):
         return reply
 
     def _run_priced(self, command: ScriptCommand, words: list[str]) -> object:
-        self.steps = command.steps
+        self.steps = 0
+        if command.steps:
+            self._charge(command, command.steps)
         if command.pads:
             before = size_of(self._context, words[1])
             reply = self._run(command, words)
-            self._charge(size_of(self._context, words[1]) - before)
+            self._charge(command, size_of(self._context, words[1]) - before)
             return reply
         if command.price is None:
             return self._run(command, words)
         try:
             reply = self._run(command, words)
         except CommandError:
-            self._charge(command.price(self._context, words, None))
+            self._charge(command, command.price(self._context, words, None))
             raise
-        self._charge(command.price(self._context, words, reply))
+        self._charge(command, command.price(self._context, words, reply))
         return reply
 
-    def _charge(self, steps: int) -> None:
+    def _charge(self, command: ScriptCommand, steps: int) -> None:
         self.steps += min(steps, COMMAND_STEPS_MAX)
 
     def _scan(self, context: Context, words: Words) -> object:
         if self._scans is None:
             self._scans = {}
         scans = self._scans.setdefault(self._store.number, ScriptScans(self._store))
-        reply = scans.run(SCRIPT_COMMANDS[words[0].lower()].function, context, words)
-        self._charge(scans.steps)
+        command = SCRIPT_COMMANDS[words[0].lower()]
+        reply = scans.run(command.function, context, words)
+        self._charge(command, scans.steps)
         return reply
 
     def _run(self, command: ScriptCommand, words: list[str]) -> object:
@@ -271,7 +280,9 @@ class ScriptCommand:
         self.is_write: bool = self.signature.write
         self.steps = GROUP_STEPS.get(spec.group, 0)
         self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
+        self.is_bounded = bool(spec.argument_steps) or spec.price in BOUNDED_PRICES
         self.pads, self.pages = spec.pads, spec.pages
+        self.edits_at_match = spec.name in ("lrem", "linsert")
         self.selects = spec.name == "select"
         self.changes_data: bool = self.is_write and spec.group != "pubsub"
         self.has_keys = spec.data_keys != NO_KEYS or spec.find_keys is not None

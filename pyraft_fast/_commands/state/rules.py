@@ -200,3 +200,6 @@ FROZEN_LEASES: Final = 10  # leases are extended while a migration keeps them fr
 
 # Level 11, release 0.11
 MOMENTS: Final = 11  # no two handlers, scripts or writes of machines see the same microsecond
+# A script's data also pay for a few slow commands per element, such as PFMERGE. LPOS and LINSERT
+# are charged for the part of a list that they read.
+SCRIPT_ALLOWANCES: Final = 11
