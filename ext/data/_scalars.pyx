@@ -8,6 +8,7 @@ A snapshot holds each as a tag and a text, so we call them *tagged scalars*:
     datetime(2027, 1, 2, tzinfo=ZoneInfo)    2027-01-02T00:00:00+01:00[Europe/Oslo 0]
     UUID(int=1)                              00000000-0000-0000-0000-000000000001
     2 ** 64                                  0x10000000000000000
+    a str with half an emoji                 \\ud83d
 
 One node keeps the handler's object, while another restarts and decodes that text. No later handler
 may be able to tell the two apart. So subclasses do not count, and neither does a time whose zone we
@@ -21,12 +22,17 @@ from decimal import Decimal
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
+import re
+
 from pyraft_fast._base.limits import STORED_INT_DIGITS_MAX
 from pyraft_fast.protocol._zoned_times import FOLDED, MissingZone, read_zoned, zoned_text
 
 from cpython.long cimport PyLong_AsLongLongAndOverflow
 
-from pyraft_fast._native._entry_level cimport TAGGED_SCALARS, entry_allows
+from pyraft_fast._native._entry_level cimport JSON_VALUES, TAGGED_SCALARS, entry_allows
+
+cdef extern from "escaped_utf8.h":
+    bint escaped_survives(object text)
 
 cdef enum:  # these continue the tags in _commands/state/codes.py
     TAG_DECIMAL = 10
@@ -34,7 +40,10 @@ cdef enum:  # these continue the tags in _commands/state/codes.py
     TAG_DATETIME
     TAG_UUID
     TAG_LONG_INT
+    TAG_TEXT
 
+# The other surrogates, U+DC80 to U+DCFF, stand for bytes that are not valid UTF-8.
+cdef object _lone_surrogates = re.compile(r"[\ud800-\udc7f\udd00-\udfff]")
 cdef object _int_end = 10 ** STORED_INT_DIGITS_MAX
 
 
@@ -42,6 +51,8 @@ cpdef bint is_tagged_scalar(value) except -1:
     """Whether a value is one. In an entry of an older level, none is."""
     cdef int overflow = 0
     kind = type(value)
+    if kind is str:
+        return not escaped_survives(value) and entry_allows(JSON_VALUES)
     if kind is int:
         PyLong_AsLongLongAndOverflow(value, &overflow)
         fits_msgpack = overflow == 0 or (overflow > 0 and value.bit_length() <= 64)
@@ -55,6 +66,16 @@ cpdef bint is_tagged_scalar(value) except -1:
     return entry_allows(TAGGED_SCALARS)
 
 
+cpdef bint needs_tag(value) except -1:
+    """Whether a snapshot writes a value with `encode_scalar`.
+
+    That includes an int which is too long to be a tagged scalar, in case it could not be undone.
+    """
+    if type(value) is int and abs(value) >= _int_end:
+        return entry_allows(JSON_VALUES)
+    return is_tagged_scalar(value)
+
+
 cdef bint can_rebuild(object zone) except -1:
     if type(zone) is ZoneInfo or type(zone) is MissingZone:
         return bool(zone.key)  # one that was read from a file has none
@@ -63,6 +84,8 @@ cdef bint can_rebuild(object zone) except -1:
 
 cpdef str scalar_text(value):
     """A tagged scalar as Redis commands see it. Dates and times are in ISO 8601."""
+    if type(value) is str:
+        return _lone_surrogates.sub("\N{REPLACEMENT CHARACTER}", value)  # as browsers do
     if type(value) is Decimal:
         return str(value).replace("e", "E")  # the thread's context chooses the case
     return value.isoformat() if isinstance(value, date) else str(value)
@@ -73,6 +96,8 @@ cpdef tuple encode_scalar(value):
     kind = type(value)
     if kind is int:
         return TAG_LONG_INT, hex(value)
+    if kind is str:
+        return TAG_TEXT, value.encode("unicode_escape").decode()
     if kind is datetime:
         return TAG_DATETIME, encode_time(value)
     tag = TAG_DECIMAL if kind is Decimal else TAG_DATE if kind is date else TAG_UUID
@@ -103,6 +128,8 @@ def decode_scalar(tag, str text not None, /):
             return UUID(text)
         if tag == TAG_LONG_INT:
             return int(text, 16)
+        if tag == TAG_TEXT and entry_allows(JSON_VALUES):
+            return text.encode().decode("unicode_escape")
     except (ArithmeticError, LookupError, OSError) as error:
         raise ValueError(f"cannot read {text!r:.100}") from error
     raise ValueError(f"unknown tag {tag!r}")

@@ -111,6 +111,17 @@ static inline int escaped_round_trips(PyObject *text) {
     return 1;
 }
 
+/* The same answer, but quickly for the usual str, which has no surrogate at all. */
+static inline int escaped_survives(PyObject *text) {
+    Py_ssize_t size = PyUnicode_GET_LENGTH(text);
+    const void *data = PyUnicode_DATA(text);
+    int kind = PyUnicode_KIND(text), has_surrogate = 0;
+    if (kind == PyUnicode_1BYTE_KIND) return 1;
+    for (Py_ssize_t at = 0; at < size; at++) /* the mask matches U+D800 to U+DFFF */
+        has_surrogate |= (PyUnicode_READ(kind, data, at) & 0xFFFFF800u) == 0xD800;
+    return !has_surrogate || escaped_round_trips(text);
+}
+
 /* The str of some bytes, or NULL with an error set. */
 static inline PyObject *escaped_decode(const char *data, Py_ssize_t size) {
     const unsigned char *p = (const unsigned char *)data, *end = p + size;

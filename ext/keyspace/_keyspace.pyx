@@ -29,7 +29,7 @@ They are all included here, and share one namespace. Start with `_keyspace_track
 `_commands.state` owns the keyspaces, and has the slow paths. As there, a command's *words* are its
 name and arguments. The *level* is the cluster's feature version: old logs must replay exactly, so
 some branches keep what older levels did. A *machine* is a class with replicated fields, whose
-writes run on one node. A *tagged scalar* is a Decimal, date, UUID or long int (`_scalars.pyx`).
+writes run on one node. A *tagged scalar* is a Decimal, a date or the like (`_scalars.pyx`).
 
 More terms
 ----------
@@ -142,7 +142,7 @@ from pyraft_fast._native._raw_text cimport (
     raw_counter,
     raw_text_in,
 )
-from pyraft_fast._native._scalars cimport encode_scalar, is_tagged_scalar
+from pyraft_fast._native._scalars cimport encode_scalar, is_tagged_scalar, scalar_text
 
 cdef extern from "pythread.h":
     unsigned long PyThread_get_thread_ident() nogil

@@ -101,6 +101,8 @@ cdef class WriteHandler:
             PyDict_Clear(self.tracker.held_lists)
         if self.tracker.notes.dropped_expiries is not None:
             self.check_expiries()
+        if stored.expiring_fields is not None:
+            stored.check_assigned_fields(self.data)
         if self.tracker.notes.replaced_lists is not None:
             self.check_replaced_lists()
         # Remove the keys that got a deadline in the past, and the deadlines of missing keys.

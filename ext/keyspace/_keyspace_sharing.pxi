@@ -144,25 +144,30 @@ cdef bint is_held_elsewhere(PyObject* value, Py_ssize_t references, list ignored
     return others > 0 and others > ignored_ids.count(<size_t> value)
 
 
-cdef int separate(
+cdef list separate(
     Keyspace data, object key, StoredContainers stored, list ignored_ids, object copier
-) except -1:
+):
     """Replace the shared parts of the container at `key` with copies. It must have no cycle.
 
-    This visits the entries that `stored` chooses, or all of them if that is None.
+    This visits the entries that `stored` chooses, or all of them if that is None. It returns the
+    ids of the replaced parts that were mutable and had another reference.
 
     `ignored_ids` has the ids of the command's result and words, whose references are temporary.
     `copier` copies the types other than list, dict and tuple. A tuple is copied whole, since its
     parts cannot be replaced.
     """
     value = data.live(key)
+    cdef list copied_ids = []
     if type(value) is tuple:
-        return data.put(key, copy_shared(data, value, copier))
-    return separate_parts(data, value, stored, ignored_ids, copier)
+        data.put(key, copy_shared(data, value, copier))
+    else:
+        separate_parts(data, value, stored, ignored_ids, copier, copied_ids)
+    return copied_ids
 
 
 cdef int separate_parts(
-    Keyspace data, object container, StoredContainers stored, list ignored_ids, object copier
+    Keyspace data, object container, StoredContainers stored, list ignored_ids, object copier,
+    list copied_ids,
 ) except -1:
     cdef Py_ssize_t references = 2  # the container's, and the variable `part`
     if not isinstance(container, (dict, list, deque)):
@@ -176,13 +181,14 @@ cdef int separate_parts(
         part = parts[place]
         if is_scalar(<PyObject*> part) or type(part) is bool or is_tagged_scalar(part):
             continue
-        if (
-            is_held_elsewhere(<PyObject*> part, references, ignored_ids)
-            or isinstance(part, tuple) or has_field_ttls(part)
-        ):
+        if isinstance(part, tuple) or has_field_ttls(part):
+            container[place] = copy_shared(data, part, copier)
+        elif is_held_elsewhere(<PyObject*> part, references, ignored_ids):
+            if category(part) == CONTAINER:
+                copied_ids.append(<size_t> <void*> part)
             container[place] = copy_shared(data, part, copier)
         else:
-            separate_parts(data, part, stored, ignored_ids, copier)
+            separate_parts(data, part, stored, ignored_ids, copier, copied_ids)
     return 0
 
 
@@ -196,9 +202,9 @@ cdef object copy_shared(Keyspace data, object part, object copier):
 cdef bint meets_part_again(object value, set met_ids, int depth, Py_ssize_t* values_left) except -1:
     """Whether a mutable part of a value is among `met_ids`, to which this adds all that it meets.
 
-    Reference counts cannot tell a second stored place from a constant of the program, which is
-    harmless. This only leads to a warning, so it may give up when `values_left` is used up.
+    This only leads to a warning, so it may give up when `values_left` is used up.
     """
+    cdef bint has_met = False
     if is_scalar(<PyObject*> value) or category(value) != CONTAINER or depth >= NESTED_MAX:
         return False
     if type(value) is not tuple:
@@ -211,9 +217,8 @@ cdef bint meets_part_again(object value, set met_ids, int depth, Py_ssize_t* val
         values_left[0] -= 1
         if values_left[0] < 0:
             break
-        if meets_part_again(part, met_ids, depth + 1, values_left):
-            return True
-    return False
+        has_met |= meets_part_again(part, met_ids, depth + 1, values_left)
+    return has_met
 
 
 def separate_shared(Keyspace data not None, key, copier, /):

@@ -15,7 +15,7 @@ cdef extern from "Python.h":
 
 cdef extern from "escaped_utf8.h":
     bytes escaped_encode(object text)
-    bint escaped_round_trips(object text)
+    bint round_trips "escaped_survives"(object text)
 
 include "collector.pxi"
 include "reference_counts.pxi"
@@ -26,24 +26,6 @@ cdef enum:  # the results of `category`
     CONTAINER  # a container, storable if its contents are
 
 cdef object _dict_reversed = dict.__reversed__
-
-
-cdef bint round_trips(object text) except -1:
-    """Whether a str is the same after it has been encoded and decoded.
-
-    Only one with surrogates can fail. We use those to escape bytes that are not valid UTF-8.
-    """
-    cdef Py_ssize_t at
-    cdef int kind = PyUnicode_KIND(text)
-    cdef const unsigned short* narrow = <const unsigned short*> PyUnicode_DATA(text)
-    cdef const unsigned int* wide = <const unsigned int*> PyUnicode_DATA(text)
-    cdef bint found = False
-    if kind == 1:
-        return True
-    for at in range(PyUnicode_GET_LENGTH(text)):
-        # The mask matches the surrogates, U+D800 to U+DFFF.
-        found |= ((narrow[at] if kind == 2 else wide[at]) & 0xFFFFF800u) == 0xD800
-    return not found or escaped_round_trips(text)
 
 
 cdef int category(object value) except -1:

@@ -72,7 +72,7 @@ cdef class StringView:
             self.data, self.size = <const char*> PyUnicode_DATA(value), PyUnicode_GET_LENGTH(value)
         else:
             if type(value) is not bytes:
-                value = escaped_encode(value)
+                value = escaped_encode(scalar_text(value) if is_tagged_scalar(value) else value)
             self.data, self.size = PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value)
         self.owner = value
 

@@ -79,6 +79,7 @@ cdef class StoredContainers:
     cdef dict placed  # assigned key -> whether its container is new, and must be visited whole
     cdef dict fetched  # key -> the old contents of its container; see `back_up`
     cdef dict lengths  # key -> the old length of that container
+    cdef dict expiring_fields  # key -> some old entries of a fetched hash whose fields expire
     cdef object taken  # the last container that was popped
     cdef readonly object words  # of the running command
     cdef object checker  # the handler's `ValueChecker`, or None if we only test a value
@@ -117,6 +118,8 @@ cdef class StoredContainers:
     cdef object put(self, Keyspace data, object key, object value):
         """Return what to store for an assignment of `value`, or raise TypeError."""
         cdef PyObject* old
+        if not PyUnicode_Check(key) and is_top_key(key):
+            self.checker.warn_of_key_type(key)
         cdef int kind = SCALAR if is_latin1(<PyObject*> value) else category(value)
         if kind == SCALAR and (is_latin1(<PyObject*> key) or is_top_key(key)):
             return value
@@ -140,7 +143,9 @@ cdef class StoredContainers:
                     self.faulty.discard(key)
                 return value
 
-        if kind == UNSTORABLE and is_top_key(key) and self.allows_scalar(value):
+        # String commands work on a key's bytes, so a str that has none fits only into a container.
+        is_text = type(value) is str
+        if kind == UNSTORABLE and is_top_key(key) and not is_text and self.allows_scalar(value):
             return value
         if kind == UNSTORABLE and is_top_key(key) and is_enum(value) and self.accept_enum():
             return scalar_of(value)
@@ -194,6 +199,31 @@ cdef class StoredContainers:
             self.fetched[key] = None if is_large_deque(value) else self.back_up(contents_of(value))
             if Py_TYPE(value) == &PyDict_Type or Py_TYPE(value) == &PyList_Type:
                 self.lengths[key] = len(value)
+            elif has_field_ttls(value):
+                self.remember_fields(key, value)
+        return 0
+
+    cdef int remember_fields(self, object key, object fields) except -1:
+        """Keep what `check_assigned_fields` needs."""
+        if self.expiring_fields is None:
+            self.expiring_fields = {}
+        names = fields if len(fields) <= sizes.saved_entries_max else self.chosen(fields)
+        self.expiring_fields[key] = {name: fields[name] for name in names}
+        return 0
+
+    def forget_fields(self, key, /):
+        """A command has run on this hash, and may rightly keep a deadline, as HINCRBY does."""
+        if self.expiring_fields is not None:
+            self.expiring_fields.pop(key, None)
+
+    cdef int check_assigned_fields(self, Keyspace data) except -1:
+        """Warn if an assignment has kept a field's deadline, which HSET would have removed."""
+        hashes, self.expiring_fields = self.expiring_fields, None
+        for key, old_entries in hashes.items():
+            if PyDict_Contains(data, key) and has_field_ttls(fields := data.live(key)):
+                for name, old in old_entries.items():
+                    if fields.get(name) is not old and fields.deadline(name) is not None:
+                        self.checker.warn_of_kept_field_expiry(key)
         return 0
 
     cdef inline bint is_faulty(self, object key, object value) except -1:
@@ -431,10 +461,13 @@ cdef class StoredContainers:
             if kind_of(value) == &PyTuple_Type or (
                 key in self.placed and is_held_elsewhere(value, 1, ignored_ids)
             ):
-                data[key] = copy_shared(data, data[key], self.checker.copy)
+                whole = data[key]
+                copy = copy_shared(data, whole, self.checker.copy)
+                if has_field_ttls(whole):
+                    copy = self.checker.with_deadlines_of(whole, copy)
+                data[key] = copy
             else:
-                chooser = None if self.placed.get(key) else self
-                separate(data, key, chooser, ignored_ids, self.checker.copy)
+                self.separate_at(data, key, None if self.placed.get(key) else self, result)
 
         refusal = ""
         for key in self.unsurveyed:
@@ -442,6 +475,21 @@ cdef class StoredContainers:
             refusal = refusal or reason
         if refusal:
             raise TypeError(refusal)
+        return 0
+
+    cdef int separate_at(self, Keyspace data, key, StoredContainers chooser, result) except -1:
+        """Copy the shared parts of a value, and warn if a larger one would have kept them.
+
+        That is so unless all of the value is new, or only the command's result or words hold them.
+        """
+        copied_ids = separate(data, key, chooser, self.temporary_ids(result), self.checker.copy)
+        if not copied_ids or self.placed.get(key) or self.checker.has_warned_of_sharing:
+            return 0
+        cdef Py_ssize_t values_left = sizes.record_values_max
+        temporary_ids = set()
+        meets_part_again((result, *self.words), temporary_ids, 0, &values_left)
+        if values_left >= 0 and not temporary_ids.issuperset(copied_ids):
+            self.checker.warn_of_sharing(key)
         return 0
 
     cdef int warn_if_stored_twice(self, Keyspace data) except -1:
@@ -489,7 +537,7 @@ cdef class StoredContainers:
             return reason
 
         if found.has_shared:
-            separate(data, key, None, self.temporary_ids(result), self.checker.copy)
+            self.separate_at(data, key, None, result)
         if found.has_enums:
             self.with_enums[key] = True
         return reason

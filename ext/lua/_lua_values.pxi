@@ -1,7 +1,7 @@
 # Converts command replies to Lua values, and script results to replies.
 
 from pyraft_fast._native._raw_text cimport RAW_BYTES_MIN, RAW_DEPTH_MAX, RawText, long_word
-from pyraft_fast._native._scalars cimport is_tagged_scalar
+from pyraft_fast._native._scalars cimport is_tagged_scalar, scalar_text
 
 cdef enum:
     PLAIN = 0  # in place of a RESP version: convert plain Python values, not replies
@@ -89,7 +89,7 @@ cdef int push_text(lua_State* lua, str value) except -1:
     if PyUnicode_IS_COMPACT_ASCII(value):
         push_string(lua, <const char*> PyUnicode_1BYTE_DATA(value), PyUnicode_GET_LENGTH(value))
     else:
-        data = escaped_encode(value)
+        data = escaped_encode(scalar_text(value) if is_tagged_scalar(value) else value)
         push_string(lua, PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
     return 0
 

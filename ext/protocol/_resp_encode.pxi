@@ -119,6 +119,20 @@ cdef inline int put_text(Out* out, object text) except -1:
     return put_wide_text(out, text)
 
 
+cdef inline int put_stored_text(Out* out, object text) except -1:
+    """Like `put_text`, but one record's half an emoji does not make the whole reply fail."""
+    cdef Py_ssize_t size = 0
+    cdef const char* data = resp_ascii_text(text, &size)
+    if data != NULL:
+        return put_bulk(out, data, size)
+    try:
+        return put_wide_text(out, text)
+    except UnicodeEncodeError:
+        if not is_tagged_scalar(text):
+            raise
+        return put_wide_text(out, scalar_text(text))
+
+
 cdef int put_line(Out* out, char lead, bytes line) except -1:
     cdef Py_ssize_t size = PyBytes_GET_SIZE(line)
     cdef char* at = reserve(out, size + 3)
@@ -258,7 +272,7 @@ cdef int put_dict(Out* out, dict items, int depth) except -1:
 cdef int put_value(Out* out, object value, int depth) except -1:
     kind = type(value)
     if kind is str:
-        return put_text(out, value)
+        return put_stored_text(out, value)
     if kind is int:
         return put_int(out, value)
     if value is None:

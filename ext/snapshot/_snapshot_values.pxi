@@ -13,6 +13,9 @@ cdef enum:  # as in _commands/state/codes.py
     EXPIRING_HASH = 13
     PLAIN_NESTING_MAX = 20
 
+cdef extern from "escaped_utf8.h":
+    bint survives "escaped_survives"(PyObject* text)  # otherwise `freeze` gives it a tag
+
 cdef enum:
     UNKNOWN = 256  # in place of a type code: leave the value to `freeze`
 
@@ -42,7 +45,7 @@ cdef inline bint is_dict_key(PyObject* value) noexcept:
     cdef PyTypeObject* kind = kind_of(value)
     if kind == &PyLong_Type:
         return fits_msgpack(value)
-    return kind == &PyUnicode_Type or kind == &PyBytes_Type
+    return survives(value) if kind == &PyUnicode_Type else kind == &PyBytes_Type
 
 
 cdef inline bint is_leaf(PyObject* value) noexcept:
@@ -92,7 +95,7 @@ cdef bint is_plain_tree(PyObject* node, int depth) noexcept:
     if depth >= PLAIN_NESTING_MAX:
         return False
     while dict_next(node, &place, &name, &entry):
-        if kind_of(name) != &PyUnicode_Type or kind_of(entry) == &PyDict_Type:
+        if kind_of(name) != &PyUnicode_Type or not survives(name) or kind_of(entry) == &PyDict_Type:
             return False
         if kind_of(entry) == layouts.tree_kind:
             if not is_plain_tree(entry, depth + 1):

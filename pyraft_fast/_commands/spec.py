@@ -170,6 +170,9 @@ class CommandSpec:
     machine: str = ""  # the typed machine that it belongs to, whose name counts as its key
     in_callers_database: bool | None = None  # None if it has not said; see `handlers.databases`
     stated: DeclaredVersion | None = None  # see `versions`
+    # The same handler without the marks below its program's own decorators, which release 0.10
+    # overlooked. It runs the entries of that release.
+    former: Handler | None = None
     codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
 

@@ -4,6 +4,7 @@ cdef enum:  # as in _commands/state/rules.py
     TAGGED_SCALARS = 10
     MATCHED_TEXTS = 10
     LIVE_ITERATORS = 10
+    JSON_VALUES = 11
 
 cpdef begin_entry(int level)
 cpdef end_entry()

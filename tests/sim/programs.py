@@ -9,7 +9,12 @@ from uuid import UUID
 
 from pyraft_fast._commands.handlers.databases import callers_database
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.rules import HELD_CONTAINERS, SEPARATE_PARTS, STORED_ENUMS
+from pyraft_fast._commands.state.rules import (
+    HELD_CONTAINERS,
+    JSON_VALUES,
+    SEPARATE_PARTS,
+    STORED_ENUMS,
+)
 from pyraft_fast._commands.versions import version
 from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
@@ -84,6 +89,12 @@ def advance(node: Any, words: Any) -> None:
             bill["sum"] += Decimal("0.01")
             node.call("ltrim", "bills", 0, 9)
         node.set_ttl("saved", node.now())
+    if node.store.level >= JSON_VALUES:
+        node.data["records"]["text"] = f"half an emoji \ud83d at {node.now()}"
+        node.call("sadd", "numbers", node.random.randrange(5))
+        numbers = node.data.setdefault("sorted", ["0"])
+        node.call("sort", "numbers", "store", "sorted")
+        numbers.reverse()
 
 
 HANDLERS = (

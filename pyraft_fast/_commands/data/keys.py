@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import date, datetime
 from decimal import Decimal
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
 
 from pyraft_fast._commands.data import costs
@@ -130,10 +130,19 @@ def do_type(context: Context, words: Words) -> Status:
 )
 def do_keys(context: Context, words: Words) -> list[str]:
     keys = context.store.live_keys()
-    if words[1] == "*":
+    if words[1] != "*":
+        matches = glob(words[1])
+        keys = [key for key in keys if matches(key)]
+    return _as_texts(context.store, keys)
+
+
+def _as_texts(store: Store, keys: list[Any]) -> list[Any]:
+    """Clients expect only strings. A handler gets a key such as 7 as it has stored it."""
+    if all(type(key) is str for key in keys) or not store.allows(rules.KEYS_AS_TEXTS):
         return keys
-    matches = glob(words[1])
-    return [key for key in keys if matches(key)]
+    if store.databases.enter(0).tracker.handler is not None:
+        return keys
+    return [key if isinstance(key, (str, bytes)) else str(key) for key in keys]
 
 
 @COMMANDS.read(
@@ -159,8 +168,9 @@ def do_randomkey(context: Context, words: Words) -> object:
     for _ in range(_TRIES if store.data else 0):
         key = pick_key(context, store.data)
         if store.is_live(key):
-            return key
-    keys = store.live_keys()  # the database is empty, or nearly all keys have expired
+            return _as_texts(store, [key])[0]
+    # The database is empty, or nearly all keys have expired.
+    keys = _as_texts(store, store.live_keys())
     return keys[int(context.random.random() * len(keys))] if keys else None
 
 
@@ -368,7 +378,7 @@ def do_scan(context: Context, words: Words) -> list[object]:
     found = [key for key in keys if store.has(key)]
     if kind is not None:
         found = [key for key in found if _name_of(store.kind(key)) == kind]
-    return [str(after), found]
+    return [str(after), _as_texts(store, found)]
 
 
 OBJECT: Final = (

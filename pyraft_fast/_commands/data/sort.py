@@ -14,6 +14,7 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet
 from pyraft_fast._commands.words import (
@@ -241,6 +242,11 @@ def do_sort(context: Context, words: Words) -> int | list[str | None]:
     result = RedisList("" if word is None else word for word in found)
     if request.gets and sum(map(len, result)) > COMMAND_BYTES_MAX:
         raise CommandError(f"the result has more than {COMMAND_BYTES_MAX} bytes: use LIMIT")
+    held = store.get_raw(request.target)
+    if result and store.tracker.holds(held) and store.level >= rules.HELD_SORT_TARGETS:
+        held.clear()
+        held.extend(result)
+        return store.put_result(request.target, held)
     return store.put_result(request.target, result)
 
 

@@ -50,7 +50,7 @@ _CONDITIONS: Final = frozenset({"NX", "nx", "XX", "xx", "IFEQ", "ifeq", "IFNE", 
 def shown(value: Any) -> str:
     """A stored value as a string. Raises WrongType for a container."""
     kind = type(value)
-    if kind is str:
+    if kind is str and (value.isascii() or not is_tagged_scalar(value)):
         return value  # type: ignore[no-any-return]
     if kind is bytes:
         return text(value)
@@ -61,10 +61,10 @@ def shown(value: Any) -> str:
     scalar = enum_value(value)
     if scalar is not None:
         return str(scalar)
-    if isinstance(value, (str, RawText)):
-        return str(value)
     if is_tagged_scalar(value):
         return scalar_text(value)
+    if isinstance(value, (str, RawText)):
+        return str(value)
     raise WrongType
 
 

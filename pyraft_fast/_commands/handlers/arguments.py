@@ -6,10 +6,13 @@ from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
+from pyraft_fast._commands.state.rules import TYPED_RESULTS
 from pyraft_fast._commands.words import Words, arity_error, integer, number, raw, text
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._resp import float_digits
 from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
 from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import as_data
 
 # Converting the ten characters 1e99999999 to an int would hold up every node for minutes.
 DECIMAL_DIGITS_MAX: Final = 1000
@@ -110,4 +113,7 @@ class TypedCall:
                 is_boolean = type(word) is bool and argument.kind is bool
                 word = str(word) if is_boolean else word_of(word)
             values.append(argument.parse(word))
-        return self._function(*values)
+        result = self._function(*values)
+        if type(result) is dict and entry_allows(TYPED_RESULTS):
+            return as_data(result)
+        return result

@@ -9,7 +9,7 @@ from __future__ import annotations
 import inspect
 import zlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from decimal import Decimal
 from functools import partial
 from inspect import Parameter
@@ -19,7 +19,16 @@ from typing import Annotated, Any, Final, TypeAlias, Union, get_args, get_origin
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.handlers.arguments import Argument, TypedCall
 from pyraft_fast._commands.reach import reach_of
-from pyraft_fast._commands.spec import READ, SPECS, WRITE, HandlerT, declared, mark
+from pyraft_fast._commands.spec import (
+    READ,
+    SPECS,
+    UNDESCRIBED,
+    WRITE,
+    CommandSpec,
+    HandlerT,
+    declared,
+    mark,
+)
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys
 from pyraft_fast._commands.words import Words
 from pyraft_fast._runtime.signatures import signature_of
@@ -32,6 +41,8 @@ Function: TypeAlias = Callable[..., Any]
 # To mypy, a list of functions with different signatures is no list of callables.
 Handlers: TypeAlias = Sequence[Any] | Mapping[str, Any]
 KINDS: Final = (str, bytes, bool, int, float, Decimal)
+# The fields of a spec that our other decorators set
+MARKS: Final = ("in_callers_database", "stated", "grows", "idle", "may_wait", "give_back")
 POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
 
@@ -85,9 +96,36 @@ def entry_of(function: Function) -> list[Any]:
 
 def adapted(function: Function) -> Function:
     """The adapter of a decorated function. Any other is returned as it is. Raises TypeError."""
-    spec = declared(function)
-    if not spec.is_typed:
+    own = declared(function)
+    if not own.is_typed:
         return function
+    whole = _with_inner_marks(function)
+    adapter = _adapter(function, whole)
+    # These two marks are part of what nodes agree on, unless the author has stated a version.
+    has_moved = bool(whole.in_callers_database) != bool(own.in_callers_database)
+    if own.stated is None and (has_moved or whole.stated is not None):
+        mark(adapter, former=_adapter(function, own))
+    return adapter
+
+
+def _with_inner_marks(function: Function) -> CommandSpec:
+    """What was declared about a function, also below decorators that use `functools.wraps`."""
+    spec = declared(function)
+
+    def add_marks(layer: Function) -> bool:
+        nonlocal spec
+        inner = declared(layer)
+        if inner.name or inner.machine:  # a command of its own, which this one only calls
+            return True
+        unset = [name for name in MARKS if getattr(spec, name) is getattr(UNDESCRIBED, name)]
+        spec = replace(spec, **{name: getattr(inner, name) for name in unset})
+        return False
+
+    add_marks(inspect.unwrap(function, stop=add_marks))
+    return spec
+
+
+def _adapter(function: Function, spec: CommandSpec) -> Function:
     signature = HandlerSignature(function)
     run = TypedCall(function, signature.fixed, signature.more, signature.least).run
 

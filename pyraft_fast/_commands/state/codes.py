@@ -22,9 +22,11 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Hashable, Iterator
 from contextlib import suppress
 from itertools import chain
+from operator import index
 from typing import Any, Final
 
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.stream_codes import (
     at_once,
     freeze_stream,
@@ -42,9 +44,10 @@ from pyraft_fast._commands.types import (
 )
 from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup, Delivery
 from pyraft_fast._native._entry import ENCODED_ELEMENTS, Packed, unpacked
+from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import enum_value
 from pyraft_fast._native._raw_text import RawText, decode_raw, make_raw
-from pyraft_fast._native._scalars import decode_scalar, encode_scalar, is_tagged_scalar
+from pyraft_fast._native._scalars import decode_scalar, encode_scalar, needs_tag
 from pyraft_fast._native._snapshot import learn_layouts
 from pyraft_fast.errors import CommandError, StorageError
 
@@ -98,16 +101,17 @@ def is_plain(value: Any, depth: int = 0) -> bool:
     """Whether `value` survives a round trip through msgpack. An enum comes back as its value."""
     kind = type(value)
     if kind in _LEAVES:
-        # An int of more than 64 bits does not fit into msgpack, and needs a tag.
-        return kind is not int or not is_tagged_scalar(value)
+        return not needs_tag(value)  # as an int of more than 64 bits does
     if kind is not list and kind is not dict:
         return enum_value(value) is not None
     if depth >= _PLAIN_NESTING_MAX:
         return False
     if kind is list:
-        return all(type(item) is str or is_plain(item, depth + 1) for item in value)
+        return all(
+            (type(item) is str and item.isascii()) or is_plain(item, depth + 1) for item in value
+        )
     return all(
-        (type(key) is str or _is_plain_key(key)) and is_plain(item, depth + 1)
+        ((type(key) is str and key.isascii()) or _is_plain_key(key)) and is_plain(item, depth + 1)
         for key, item in value.items()
     )
 
@@ -287,6 +291,7 @@ def _is_plain_tree(node: TreeNode, depth: int) -> bool:
         return False
     return all(
         type(name) is str
+        and not needs_tag(name)
         and (
             _is_plain_tree(entry, depth + 1)
             if type(entry) is TreeNode
@@ -310,86 +315,106 @@ def _tree(entries: dict[str, object]) -> TreeNode:
     )
 
 
-def _tag(value: Any, out: list[Any], depth: int = 0) -> list[Any]:
-    """Append `value` to `out`: a tag and a leaf, or a tag, a count and that many parts."""
-    kind = type(value)
-    if is_tagged_scalar(value):
-        out += encode_scalar(value)
-        return out
-    if kind in _LEAVES or enum_value(value) is not None:
-        out += (_LEAF, value)
-        return out
+def _tag(value: Any, out: list[Any]) -> list[Any]:
+    """Append `value` to `out`: a tag and a leaf, or a tag, a count and that many parts.
 
-    if depth >= _NESTING_MAX:
-        raise CommandError(f"values nested deeper than {_NESTING_MAX} cannot be stored")
+    A client's JSON may be nested more deeply than Python can recurse, so this keeps its own stack.
+    """
+    has_depth_limit = not entry_allows(rules.JSON_VALUES)
+    stack: list[tuple[int, Iterator[Any]]] = [(0, iter((value,)))]  # each container's id and parts
+    open_ids: set[int] = set()
+    while stack:
+        for part in stack[-1][1]:
+            if needs_tag(part):
+                out += encode_scalar(part)
+            elif type(part) in _LEAVES or enum_value(part) is not None:
+                out += (_LEAF, part)
+            elif id(part) in open_ids or (has_depth_limit and len(stack) > _NESTING_MAX):
+                raise CommandError(f"values nested deeper than {_NESTING_MAX} cannot be stored")
+            else:
+                stack.append((id(part), _open_container(part, out)))
+                open_ids.add(id(part))
+                break
+        else:
+            open_ids.discard(stack.pop()[0])
+    return out
+
+
+def _open_container(value: Any, out: list[Any]) -> Iterator[Any]:
+    """Append a container's tag and payload, and return the parts that need tags of their own."""
+    kind = type(value)
     if kind is SortedSet:
         out += (_ZSET, 2 * len(value))
         out += (part for item in value.items() for part in item)
-        return out
+        return iter(())
     if kind is Stream:
         out += (_STREAM, freeze_stream(value))
-        return out
+        return iter(())
 
     if kind is LongList:
         kind = RedisList
     elif kind is ExpiringHash:  # inside another value, its fields do not expire
         kind = dict
-    for tag, container in _SEQUENCES:
-        if kind is container:
-            out += (tag, len(value))
-            for item in value:
-                _tag(item, out, depth + 1)
-            return out
-    for tag, mapping in _MAPPINGS:
-        if kind is mapping:
-            out += (tag, len(value))
-            for key, item in value.items():
-                _tag(key, out, depth + 1)
-                _tag(item, out, depth + 1)
-            return out
-    raise CommandError(f"a value of type {kind.__name__} cannot be stored")
+    if kind not in _TAGS:
+        raise CommandError(f"a value of type {kind.__name__} cannot be stored")
+    out += (_TAGS[kind], len(value))
+    return chain.from_iterable(value.items()) if isinstance(value, dict) else iter(value)
 
 
-_SEQUENCES: Final = (
-    (_PLAIN_LIST, list),
-    (_TUPLE, tuple),
-    (_RAFT_LIST, RedisList),
-    (_SET, RedisSet),
-)
-_MAPPINGS: Final = ((_DICT, dict), (_TREE, TreeNode))
+_TAGS: Final[dict[type, int]] = {
+    list: _PLAIN_LIST, tuple: _TUPLE, RedisList: _RAFT_LIST, RedisSet: _SET, dict: _DICT,
+    TreeNode: _TREE,
+}  # fmt: skip
+_CONTAINERS: Final = {tag: kind for kind, tag in _TAGS.items()}
 
 
-def _untag(parts: Iterator[Any]) -> Any:
-    """Read the next value from the output of `_tag`. Raises ValueError if it is malformed."""
+def _untag_whole(flat: list[Any]) -> Any:
+    """The inverse of `_tag`. Raises ValueError if `flat` is malformed."""
+    parts = iter(flat)
+    whole: list[Any] = []
+    stack = [(_PLAIN_LIST, 1, whole)]  # each open container's tag, count and parts so far
     try:
-        tag, payload = next(parts), next(parts)
-        if tag == _LEAF:
-            return payload
-        if tag == _ZSET:
-            flat = [next(parts) for _ in range(payload)]
-            return SortedSet(zip(flat[::2], map(float, flat[1::2]), strict=True))
-        if tag == _EXPIRING:
-            return ExpiringHash.of_flat(_untag(parts))
-        if tag == _STREAM:
-            return at_once(thaw_stream(payload))
-        for known, container in _SEQUENCES:
-            if tag == known:
-                return container([_untag(parts) for _ in range(payload)])
-        for known, mapping in _MAPPINGS:
-            if tag == known:
-                return mapping([(_untag(parts), _untag(parts)) for _ in range(payload)])
+        while not whole:
+            tag, count, items = stack[-1]
+            if len(items) >= count:
+                stack.pop()
+                stack[-1][2].append(_container_of(tag, items))
+                continue
+
+            tag, payload = next(parts), next(parts)
+            if tag == _EXPIRING:
+                stack.append((tag, 1, []))
+            elif tag in _CONTAINERS:
+                stack.append((tag, index(payload) * (2 if tag in (_DICT, _TREE) else 1), []))
+            else:
+                items.append(_untag_leaf(tag, payload, parts))
     except StopIteration:
         raise ValueError("it is truncated") from None
+
+    if next(parts, parts) is not parts:  # the iterator itself serves as the end marker
+        raise ValueError("it has trailing data")
+    return whole[0]
+
+
+def _container_of(tag: int, items: list[Any]) -> Any:
+    if tag == _EXPIRING:
+        return ExpiringHash.of_flat(items[0])
+    if tag in (_DICT, _TREE):
+        return _CONTAINERS[tag](zip(items[::2], items[1::2], strict=True))
+    return _CONTAINERS[tag](items)
+
+
+def _untag_leaf(tag: int, payload: Any, parts: Iterator[Any]) -> Any:
+    """Read a value whose parts have no tags."""
+    if tag == _LEAF:
+        return payload
+    if tag == _ZSET:
+        flat = [next(parts) for _ in range(payload)]
+        return SortedSet(zip(flat[::2], map(float, flat[1::2]), strict=True))
+    if tag == _STREAM:
+        return at_once(thaw_stream(payload))
 
     # Any other tag must be that of a scalar, such as a Decimal, whose payload is its text.
     if type(payload) is not str:
         raise ValueError(f"unknown tag {tag!r}")
     return decode_scalar(tag, payload)
-
-
-def _untag_whole(flat: list[Any]) -> Any:
-    parts = iter(flat)
-    value = _untag(parts)
-    if next(parts, parts) is not parts:  # the iterator itself serves as the end marker
-        raise ValueError("it has trailing data")
-    return value

@@ -22,13 +22,23 @@ ASSIGNED_HASH: Final = (
     "later changes to the old object may not be stored. Move it with node.call('rename', old, "
     "new), or assign dict(fields) for a copy without deadlines"
 )
+KEPT_FIELD_EXPIRY: Final = (
+    "assigned to a field of {0} that has a deadline, so the new value expires too. To remove the "
+    "deadline, write node.call('hset', key, field, value); to keep it, write "
+    "node.call('hsetex', key, 'keepttl', 'fields', 1, field, value)"
+)
+KEY_TYPE: Final = (
+    "stored a value under the key {0!r}, which is no str. Clients and node.call cannot reach that "
+    "key, and it is never evicted. Write node.data[str(key)], or decode a key that is bytes"
+)
 DURATION_AS_DEADLINE: Final = (
     "set a deadline of {0} seconds after the start of 1970, so the key expires at once. For a "
     "duration, write node.set_ttl(key, node.now() + {0})"
 )
 OTHER_DATABASE: Final = (
     "was called by a client in database {0}, but its node.data is database 0. Decorate it with "
-    "@raft.callers_database to use the client's, or with @raft.database_0 to leave it as it is"
+    "@raft.callers_database to use the client's, or with @raft.database_0 to leave it as it is. "
+    "In a handler that takes (node, words), put that above any decorators of your own"
 )
 KEPT_CHANGES: Final = (
     "raised {0} after it had changed data, and those changes were kept. Check first and then "
@@ -37,9 +47,9 @@ KEPT_CHANGES: Final = (
 # A list or dict that is stored in two places is copied, because a node that loads a snapshot gets
 # two separate ones. In a small value that happens as soon as the handler ends, with this warning.
 STORED_TWICE: Final = (
-    "put one list or dict into two places, one of them in {0}. The node has copied it, but in a "
-    "large container that copy comes too late, and a change reaches both places. Store "
-    "copy.deepcopy(part) instead"
+    "put one list or dict into two places, one of them in {0}; the other may be a constant of the "
+    "program. The node has copied it, but in a large container that copy comes too late, and a "
+    "change reaches both places. Store copy.deepcopy(part) instead"
 )
 # In a large value, only the later full check makes the copy. Other writes may have run in between.
 SHARED_PART: Final = (

@@ -203,3 +203,10 @@ MOMENTS: Final = 11  # no two handlers, scripts or writes of machines see the sa
 # A script's data also pay for a few slow commands per element, such as PFMERGE. LPOS and LINSERT
 # are charged for the part of a list that they read.
 SCRIPT_ALLOWANCES: Final = 11
+# A handler can store all that `json.loads` returns, such as half an emoji. A value that is too deep
+# or too long a number is still undone if possible, but otherwise no longer makes snapshots fail.
+JSON_VALUES: Final = 11
+COPIED_FIELD_DEADLINES: Final = 11  # a hash that the node has to copy keeps its fields' deadlines
+HELD_SORT_TARGETS: Final = 11  # SORT ... STORE changes a list in place if the handler holds it
+TYPED_RESULTS: Final = 11  # a typed handler's {"quit": 1} is a map, and closes no connection
+KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as "7"

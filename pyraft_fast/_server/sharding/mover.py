@@ -15,7 +15,7 @@ from typing import Any, Final
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.once import SESSIONS
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._commands.state.rules import TAGGED_SCALARS
+from pyraft_fast._commands.state.rules import JSON_VALUES, TAGGED_SCALARS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._routing import keys_in
 from pyraft_fast._server.sharding import chunks
@@ -123,10 +123,12 @@ class Transfer:
         replica, attempt, move = self._replica, self._attempt, self._attempt.move
         level = await self._links.call(move.target, "level", kind=int)
         # An older group cannot read a stored Decimal, or deletes it when a handler next meets it.
-        if level < LEVEL_MIN or level < TAGGED_SCALARS <= self._router.store.level:
+        own_level = self._router.store.level
+        lacks_types = any(level < since <= own_level for since in (TAGGED_SCALARS, JSON_VALUES))
+        if level < LEVEL_MIN or lacks_types:
             raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
         await check_target(replica, self._links, move.target)
-        if level == self._router.store.level:  # or else an edit might mean something else there
+        if level == own_level:  # or else an edit might mean something else there
             self._touched = self._editor
         self._router.touched = self._touched
         try:

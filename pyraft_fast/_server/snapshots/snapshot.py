@@ -28,7 +28,7 @@ from functools import partial
 from typing import Any, BinaryIO, Final
 
 from pyraft_fast._base.limits import MIB
-from pyraft_fast._commands.state.rules import TAGGED_SCALARS
+from pyraft_fast._commands.state.rules import JSON_VALUES, TAGGED_SCALARS
 from pyraft_fast._ipc.os_threads import start_job
 from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._output.loggers import get_logger
@@ -326,13 +326,14 @@ def write_in_oldest_format(path: str, meta: Meta, items: Iterable[Any]) -> None:
     new instead of taking it for damaged. The cluster's own level is in `meta.agreement`, and stays.
     """
     check_abort = parent_watch()
-    if meta.level < TAGGED_SCALARS and isinstance(items, StoredItems):
+    later_levels = [level for level in (TAGGED_SCALARS, JSON_VALUES) if level > meta.level]
+    for later_level in later_levels if isinstance(items, StoredItems) else ():
         begin_entry(meta.level)  # the encoder now refuses the types that this level lacks
         try:
             write_temporary(path, meta, items, check_abort=check_abort)
             return
         except (CommandError, SnapshotError):
-            meta = meta._replace(level=TAGGED_SCALARS)
+            meta = meta._replace(level=later_level)
         finally:
             end_entry()
     write_temporary(path, meta, items, check_abort=check_abort)

@@ -176,6 +176,10 @@ class Functions:
         if known and known[0][1] is function:
             return tuple(handler_version for handler_version, _ in known)
 
+        # It becomes one of the replaced functions.
+        if (former := declared(function).former) is not None:
+            self._register(key, spec_for(spec.name, former, WRITE, spec.least, spec.most))
+
         stated = declared(function).stated
         if stated is None:
             handler_version, self.definitions[key] = _offer_of(spec, function, 1, False)
@@ -194,10 +198,12 @@ class Functions:
 
     def find(self, key: str, handler_version: HandlerVersion) -> Function | None:
         """The function for this version of a command, or None."""
-        for known, function in self._known.get(key, ()):
-            if known.is_same(handler_version):
-                return function
-        return None
+        known = self._known.get(key, ())
+        # A stated version 1 would match any code, but these entries were written without it.
+        former = declared(known[0][1]).former if known else None
+        if former is not None and (handler_version, former) in known:
+            return former
+        return next((function for own, function in known if own.is_same(handler_version)), None)
 
     def newest(self, key: str) -> Function | None:
         """The preferred function of a command."""

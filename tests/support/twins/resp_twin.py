@@ -392,6 +392,8 @@ def _encode(value: Any, way: Way, depth: int) -> bytes:
             return _bulk("txt:" + value, "=")
         if isinstance(value, Digits) and way.v3:
             return _line(",", value)
+        if type(value) is str:  # the other surrogates stand for bytes
+            return _bulk(re.sub("[\ud800-\udc7f\udd00-\udfff]", "\ufffd", value))
         return _bulk(str(value))
     if isinstance(value, (bytes, bytearray, memoryview)):
         return _bulk(bytes(value))

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 import functools
 from decimal import Decimal
+from types import FunctionType
 from typing import TYPE_CHECKING
 
 import pytest
 
 from pyraft_fast import raft
 from pyraft_fast._commands.handlers.signatures import adapted, table_of
+from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.table import checked_entry, spec_of
-from pyraft_fast._server.upgrades.programs import handler_version_of
+from pyraft_fast._server.upgrades.programs import Functions, handler_version_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.testing import Cluster
 from pyraft_fast.worker.growth import no_growth
+from pyraft_fast.worker.idle import idle
+from pyraft_fast.worker.waiting import may_wait
+from tests.support.workers import new_worker
+from tests.unit.server.fake import running
 
 if TYPE_CHECKING:
     from pyraft_fast import Node
@@ -147,3 +153,66 @@ def test_another_type_or_default_is_other_code():
     assert meaning(int, 1).is_same(meaning(int, 1))
     assert not meaning(int, 1).is_same(meaning(int, 2))
     assert not meaning(int, 1).is_same(meaning(float, 1))
+
+
+def logged(function):
+    @functools.wraps(function)
+    def wrapper(node, *arguments):
+        return function(node, *arguments)
+
+    return wrapper
+
+
+def price_1(node, words):
+    return 1
+
+
+def price(node, key: raft.Key, cents: int):
+    return node.call("set", key, cents)
+
+
+def fresh(function):
+    """A copy without marks."""
+    return functools.update_wrapper(
+        FunctionType(function.__code__, globals()), function, updated=()
+    )
+
+
+@pytest.mark.parametrize(
+    ("decorator", "field"),
+    [
+        (raft.callers_database, "in_callers_database"),
+        (raft.database_0, "in_callers_database"),
+        (raft.version(2, earlier={1: price_1}), "stated"),
+        (no_growth, "grows"),
+        (may_wait, "may_wait"),
+        (idle(price_1), "idle"),
+    ],
+)
+def test_a_mark_counts_below_the_programs_own_decorators(decorator, field):
+    above = spec(raft.write_handler(decorator(logged(fresh(price)))))
+    below = spec(raft.write_handler(logged(logged(decorator(fresh(price))))))
+    unmarked = spec(raft.write_handler(logged(fresh(price))))
+    assert getattr(below, field) == getattr(above, field) != getattr(unmarked, field)
+
+
+@pytest.mark.parametrize("decorator", [raft.callers_database, raft.version(2, {1: price_1})])
+def test_entries_of_a_release_that_overlooked_a_mark_run_without_it(decorator):
+    def functions_of(handler):
+        worker = new_worker()
+        worker.handler["price"] = raft.write_handler(logged(handler))
+        functions = Functions({0: worker})
+        return functions, functions.scan()["price"]
+
+    _, (overlooked,) = functions_of(fresh(price))
+    functions, offers = functions_of(decorator(fresh(price)))
+    assert offers[0] != overlooked == offers[-1]
+    found = declared(functions.find("price", overlooked))
+    assert found.adapts and not (found.in_callers_database or found.stated)
+
+
+@pytest.mark.parametrize("name", ["quit", "quit_after_send", "bypass"])
+def test_a_result_is_data_and_no_order_to_the_connection(tmp_path, name):
+    with running(tmp_path) as node, node.client() as client:
+        node.worker.handler["usage"] = raft.read_handler(lambda node: {name: "1"})
+        assert client.ask("USAGE", "PING") == [[name, "1"], "PONG"]

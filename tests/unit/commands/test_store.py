@@ -244,11 +244,6 @@ def test_a_value_that_cannot_be_encoded_is_refused_with_its_key() -> None:
     store.data["bad"] = {"a": {1, 2}}
     with pytest.raises(CommandError, match=r"'bad'.*set"):
         list(store.dump_items())
-    nested: list[Any] = []
-    for _ in range(150):
-        nested = [nested]
-    with pytest.raises(CommandError, match="nested"):
-        freeze(nested)
 
 
 @pytest.mark.parametrize("item", [(99, 1), (5, ["a"]), (5, ["a", "x"]), (7, [77, []]), (7, 5)])

@@ -24,7 +24,7 @@ def running(**constants):
     exec(IMPORTS, names)
 
     def run(node, words):
-        variables = {**names, "node": node, "data": node.data}
+        variables = {**names, "node": node, "data": node.data, "words": words}
         exec(words[1], variables)
         return variables.get("answer")
 

@@ -87,7 +87,7 @@ def test_a_scalar_that_would_come_back_changed_is_refused(cluster, source, reaso
         cluster.write(f"data['key'] = {source}")
 
 
-@pytest.mark.parametrize("tag", range(10, 16))
+@pytest.mark.parametrize("tag", [*range(10, 15), 16])
 @pytest.mark.parametrize("text", ["x", 7, "2027-01-02T00:00:00[../x 0]", "2027-01-02T00:00:00 x"])
 def test_a_malformed_scalar_is_an_error(tag, text):
     with pytest.raises(StorageError):

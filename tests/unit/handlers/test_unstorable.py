@@ -103,16 +103,30 @@ def test_only_the_write_that_left_the_value_fails(cluster, value):
         ("data['order'] = user['cart']", True),
         ("data['twin'] = user", True),
         ("user['order'] = (user['cart'], 1)", True),
-        ("user['order'] = EMPTY", False),
+        ("user['order'] = EMPTY", True),
+        ("user['order'] = {'items': EMPTY}", True),
+        ("data['order'] = {'items': EMPTY}", False),  # a new value is copied at any size
+        ("user['order'] = answer = []", False),
+        ("user['order'] = []; answer = {'a': user['order'], 'b': [user['order']]}", False),
         ("user['order'] = user.pop('cart')", False),
         ("answer = [user['cart']]", False),
         ("data['user'] = {**user, 'at': (1, 2), 'also': (1, 2)}", False),
     ],
 )
-def test_only_a_part_in_two_stored_places_is_warned_of(cluster, caplog, statement, warns):
+def test_only_a_part_that_a_large_value_would_share_is_warned_of(cluster, caplog, statement, warns):
     cluster.write("data['user'] = {'cart': ['pen']}")
     cluster.write(f"user = data['user']; {statement}")
     assert ("handler 'write' put one list or dict into two places" in caplog.text) == warns
+
+
+@pytest.mark.parametrize("key", [7, 7.5, None, b"7"])
+def test_a_key_that_is_no_str_is_warned_of_and_listed_as_text(cluster, caplog, key):
+    assert cluster.write(f"data[{key}] = 1; answer = len(node.call('keys', '*'))") == 1
+    assert f"under the key {key!r}, which is no str" in caplog.text
+    listed = key if key == b"7" else str(key)
+    assert cluster.command("keys", "*") == cluster.command("scan", 0)[1] == [listed]
+    assert cluster.command("randomkey") == listed
+    assert key == b"7" or cluster.get("[data[key] for key in node.call('keys', '*')]") == [1]
 
 
 def test_a_shared_record_does_not_escape_to_another_database(cluster):

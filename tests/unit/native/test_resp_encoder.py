@@ -209,12 +209,18 @@ def test_a_value_without_form_is_an_error_that_names_its_type(value: Any) -> Non
     assert encode([1, value, 2])[:8] == b"*3\r\n:1\r\n"
 
 
+def test_half_an_emoji_is_sent_as_the_replacement_character_but_no_command_takes_it() -> None:
+    assert encode(["\udcffa\ud83d"], 2) == b"*1\r\n$5\r\n\xffa\xef\xbf\xbd\r\n"
+    with pytest.raises(UnicodeEncodeError):
+        encode_command(["set", "k", "\ud83d"])
+
+
 def test_errors_name_the_handler_where_it_is_known() -> None:
     row = SimpleNamespace(name="mine")
     for value, text in (
         (object(), "returned a object, which has no RESP form"),
         ([{"a": 1j}], "returned a complex, which has no RESP form"),
-        ("\ud800", "returned a str that cannot be sent: UnicodeEncodeError"),
+        (Verbatim("\ud800"), "returned a Verbatim that cannot be sent: UnicodeEncodeError"),
     ):
         out = bytearray()
         encode_into(out, value, 2, row)
@@ -303,7 +309,7 @@ class Unsayable(Exception):
 
 
 @pytest.mark.parametrize(
-    "value", ["\ud800", Failing(), Unsayable(), {"k": Failing()}, [1, 2, Verbatim("\ud800")]]
+    "value", [Failing(), Unsayable(), {"k": Failing()}, [1, 2, Verbatim("\ud800")]]
 )
 def test_a_reply_that_fails_halfway_leaves_only_an_error(value: Any) -> None:
     for proto in (2, 3):

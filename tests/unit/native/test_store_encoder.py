@@ -148,19 +148,18 @@ def test_unusual_values_are_left_to_freeze() -> None:
     def fallback(key: Any, value: Any) -> tuple[int, Any]:
         return freeze(value)
 
-    value = expiring_hash_of({"a": (1, 2), "b": "x" * 999})
-    assert encoded(value, 0, fallback) == frozen(value)
-    for bad in ({1}, RedisList([RedisList]), nested(101, lambda item: [item])):
+    expiring = expiring_hash_of({"a": (1, 2), "b": "x" * 999})
+    deep = nested(101, lambda item: [item])
+    for value in (expiring, deep, [10**4000], RedisList(["\ud800" * 70_000]), {"\udcc3\udca9": 1}):
+        assert encoded(value, 0, fallback) == frozen(value)
+    for bad in ({1}, RedisList([RedisList])):
         with pytest.raises(CommandError, match="cannot be stored"):
             encoded(bad, 0, fallback)
-    with pytest.raises(SnapshotError, match=r"^key 'key' cannot be put into a snapshot"):
-        encoded([10**4000], 0, fallback)
 
 
 def test_a_leaf_that_cannot_be_encoded_names_its_key() -> None:
-    for leaf in ("\ud800", "\ud800" * 70_000):
-        with pytest.raises(SnapshotError, match=r"^key 'key' cannot be put into a snapshot"):
-            encoded(RedisList([leaf]))
+    with pytest.raises(SnapshotError, match=r"^key 'key' cannot be put into a snapshot"):
+        encoded({0}, 0, lambda key, value: (1, ["\ud800"]))
 
 
 def test_encoding_leaks_no_references() -> None:

@@ -261,7 +261,7 @@ def test_a_caller_gets_no_object_that_anyone_else_holds() -> None:
 
 @pytest.mark.parametrize(
     "answer",
-    ["\ud800", reduce(lambda inner, _: [inner], range(40), []), pytest.param(10**5000, id="long")],
+    [reduce(lambda inner, _: [inner], range(40), []), pytest.param(10**5000, id="long")],
 )
 def test_a_write_whose_answer_cannot_be_sent_is_undone(answer: Any) -> None:
     def put(self: Any) -> Any:
