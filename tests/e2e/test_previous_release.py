@@ -128,7 +128,7 @@ def test_the_release_before_does_not_serve_once_the_level_has_risen(tmp_path: Pa
         third.start()
         eventually(lambda: "needs release 0.11" in third.text(), what=third.text)
         # It stops, unless it has heard from the newer nodes first. Then it answers LOADING.
-        with pytest.raises((redis.ConnectionError, redis.BusyLoadingError)):
+        with pytest.raises((redis.ConnectionError, redis.exceptions.TryAgainError)):
             ask(third, "GET", "key")
         third.stop()
 
