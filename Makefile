@@ -117,7 +117,7 @@ test-lowest:
 	$(LOWEST)/bin/python -m pip install --quiet $$($(LOWEST)/bin/python tools/lowest.py)
 	$(subst $(BIN),$(LOWEST)/bin,$(BOTH_PASSES))
 
-## The suites of RQ and django-redis, and real Celery, RQ and BullMQ workers, on nodes and on Valkey.
+## The suites of RQ and django-redis, job workers, rate limiters and locks, on nodes and on Valkey.
 LIBRARIES = $(VENV)/libraries
 test-libraries: $(VENV)/.ready-test $(LIBRARIES)/.ready
 	PYRAFT_FAST_LIBRARIES=$(LIBRARIES) $(PYTEST) -s tests/libraries/test_*.py $(ARGS)
