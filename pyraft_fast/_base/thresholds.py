@@ -82,7 +82,7 @@ class Thresholds(ReplicatedThresholds):
 
     # Clients.
     run_reads_max = 64  # reads that need no round run before further commands are parsed
-    staged_clients_max = 8  # with so many, their replies leave before the turn ends
+    staged_clients_max = 16  # with so many, their replies leave before the turn ends
 
     # Snapshots, imports and moves between groups.
     decoded_bytes_max = 256 * KIB  # a longer value in a snapshot is decoded in steps
