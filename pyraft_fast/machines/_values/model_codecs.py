@@ -47,7 +47,7 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
 )
 from pyraft_fast.machines._values.plain import plain
-from pyraft_fast.machines._values.purpose import INNER_ARGUMENT, SHOW, Purpose
+from pyraft_fast.machines._values.purpose import ENCODE, INNER_ARGUMENT, SHOW, Purpose
 from pyraft_fast.machines._values.pydantic_internals import EXTRA
 from pyraft_fast.machines._values.records import RecordField
 
@@ -119,7 +119,8 @@ class Model(PydanticCodec):
 
     def set_fields(self, fields: list[tuple[RecordField, Codec]]) -> None:
         super().set_fields(fields)
-        self._extras = Anything()
+        self._untyped = Anything()
+        self._extras: Codec = self._untyped  # the codec of each extra field
 
         # A placeholder is a default that only means "not given", and does not fit its field's type:
         # pydantic's MISSING, or the None in `age: int = None`.
@@ -132,6 +133,10 @@ class Model(PydanticCodec):
             if is_placeholder and field.missing is msgspec.UNSET:
                 self._placeholders[at] = default
         self.may_omit = bool(self._placeholders)
+
+    def set_extras(self, codec: Codec) -> None:
+        """Use the type that the class declares for its extra fields, in the annotation of EXTRA."""
+        self._extras = codec
 
     def omit(self, value: Any, items: list[Any], purpose: Purpose) -> None:
         """Leave out MISSING, and in an argument also the None of an unset `age: int = None`.
@@ -152,12 +157,30 @@ class Model(PydanticCodec):
         return not purpose.is_call and super().takes_stored_names(purpose)
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
-        if value.model_extra:
-            data.update(self._extras.lower(value.model_extra, purpose))
+        if value.model_extra and self._extras is self._untyped:
+            data.update(self._untyped.lower(value.model_extra, purpose))
+        elif value.model_extra:
+            for name, item in value.model_extra.items():
+                data[name] = self._lower_extra(item, purpose)
         if purpose.is_call:
             data[GIVEN] = sorted(
                 self.stored_names.get(name, name) for name in value.model_fields_set
             )
+
+    # An extra field that does not fit its type counts as plain data. pydantic does not check an
+    # assignment, and a stored entry may be a field of another release.
+
+    def _lower_extra(self, item: Any, purpose: Purpose) -> Any:
+        try:
+            return self._extras.lower(item, purpose)
+        except (msgspec.ValidationError, TypeError):
+            return self._untyped.lower(item, purpose)
+
+    def _lift_extra(self, data: Any) -> Any:
+        try:
+            return self._extras.lift(plain(data), ENCODE)  # the copy keeps `data` intact
+        except (msgspec.ValidationError, TypeError):
+            return data
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
         # Unlike a dataclass, a model is validated even without `has_limits`. That cannot change an
@@ -178,6 +201,8 @@ class Model(PydanticCodec):
         if config.get("extra") == "allow":
             known = (*fields, *self.stored_names.values(), TAG, GIVEN)
             extras = {key: data[key] for key in data if key not in known}
+            if self._extras is not self._untyped:
+                extras = {key: self._lift_extra(item) for key, item in extras.items()}
             object.__setattr__(model, EXTRA, extras)
 
         if GIVEN in data:

@@ -17,6 +17,7 @@ import msgspec
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._values import notices
 from pyraft_fast.machines._values.building.tree import TreeBuilder
+from pyraft_fast.machines._values.codecs import Codec, RecordCodec, Scalar
 from pyraft_fast.machines._values.conversions.keys import KeyConversions
 from pyraft_fast.machines._values.hints import Scope
 from pyraft_fast.machines._values.messages import explained, title_of
@@ -61,6 +62,7 @@ class ValueType(KeyConversions):
         self.declared = self
         if declared not in (None, kind):
             self.declared = ValueType(declared, where, scope=scope, new_builder=new_builder)
+            _allow_untyped(root.bare)
         traits = Traits(root.bare, builder.has_limits, builder.has_validators)
         _check_missing(where, traits)
 
@@ -90,6 +92,15 @@ class ValueType(KeyConversions):
         A type that fills in the variables of a generic base class never counts as frozen.
         """
         return self.declared is self and not self.traits.is_mutable
+
+
+def _allow_untyped(root: Codec) -> None:
+    """Level 2 does not fill in type variables, and so may have stored "3" for a `T` that is int."""
+    records = (codec for codec in root.walk(set()) if isinstance(codec, RecordCodec))
+    not_generic: set[Codec] = {one for one in records if not getattr(one.cls, "__parameters__", ())}
+    for codec in root.walk(not_generic):
+        if isinstance(codec, Scalar):
+            codec.allow_untyped()
 
 
 def _check_missing(where: str, traits: Traits) -> None:

@@ -6,8 +6,11 @@ built, so a record that contains itself makes a cycle in the graph, and no endle
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
-from typing import Any
+from inspect import get_annotations
+from itertools import takewhile
+from typing import Any, Final, get_args
 
 from pyraft_fast.machines._values import (
     constraints,
@@ -22,7 +25,10 @@ from pyraft_fast.machines._values.building.annotated import build_annotated
 from pyraft_fast.machines._values.building.builder import Builder
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
 from pyraft_fast.machines._values.hints import scope_of
-from pyraft_fast.machines._values.model_codecs import PydanticCodec
+from pyraft_fast.machines._values.model_codecs import Model, PydanticCodec
+from pyraft_fast.machines._values.pydantic_internals import EXTRA
+
+UNSTORABLE: Final = (TypeError, NameError, ValueError)
 
 
 def build_record(builder: Builder, hint: Any, cls: Any) -> Codec:
@@ -90,8 +96,22 @@ def _new_record(builder: Builder, hint: Any, cls: Any) -> Codec:
     if len({field.stored_name for field, _ in fields}) < len(fields):
         raise ValueError(f"two fields of {cls.__name__} are stored under the same name")
     codec.set_fields(fields)
+    if isinstance(codec, Model) and codec.takes_any_field:
+        _set_extras(builder, codec)
     codec.is_recursive = any(codec in child.walk(set()) for child in codec.children())
     return codec
+
+
+def _set_extras(builder: Builder, codec: Model) -> None:
+    """Build the codec of a model's extra fields, if it declares a type that we can store."""
+    for cls in takewhile(lambda cls: not models.is_base_model(cls), codec.cls.__mro__):
+        if hint := get_annotations(cls).get(EXTRA):
+            scope = (*scope_of(cls, EXTRA), *builder.context.scope)
+            # Extras of any other type stay plain data, with a warning for each that changes.
+            with builder.within(scope=scope, annotations=()), suppress(*UNSTORABLE):
+                _, value_hint = get_args(builder.resolve(hint).hint)
+                codec.set_extras(builder.build(value_hint))
+            return
 
 
 def _without_fields(builder: Builder, cls: Any) -> RecordCodec:

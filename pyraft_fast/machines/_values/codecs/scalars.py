@@ -117,6 +117,7 @@ class Scalar(Codec):
             bool in classes and len(classes - {type(None)}) + len(self._members) > 1
         )
 
+        self._may_be_untyped = False
         self._decode = msgspec.msgpack.Decoder(hint, strict=False).decode
         self._decode_strictly = msgspec.msgpack.Decoder(hint).decode
 
@@ -267,14 +268,33 @@ class Scalar(Codec):
         # msgspec converts the rest. Stored data follow its rules for msgpack.
         if not purpose.is_stored:
             return msgspec.convert(data, self.hint, strict=False)
-        # A new value must fit as it is, so "7" is refused for an int. Loading converts it.
-        decoder = self._decode_strictly if purpose.is_strict else self._decode
-        value = decoder(encode(data))
+        value = self._decoded(data, purpose)
         if self._members and purpose.takes_notes and isinstance(value, Enum):
             # The values differ if the enum's `_missing_` has replaced a member of another release.
             # The note tells a write to keep the stored member, unless it changes that field.
             purpose.has_fallback |= value.value != data
         return value
+
+    def _decoded(self, data: Any, purpose: Purpose) -> Any:
+        """Convert data for the state or from it. They must fit the type as they are.
+
+        Where an int is declared, "7" comes from a release that has `int | str`, and converting it
+        would change it. Only an equal value will do, as for the default of `active: bool = 0`.
+        """
+        encoded = encode(data)
+        try:
+            return self._decode_strictly(encoded)
+        except msgspec.ValidationError:
+            if purpose.is_strict:
+                raise
+            value = self._decode(encoded)
+            if not (self._may_be_untyped or value == data):
+                raise
+            return value
+
+    def allow_untyped(self) -> None:
+        """Load any data that can be converted, since they may have been stored as `Any`."""
+        self._may_be_untyped = True
 
     def _lift_text(self, text: str, purpose: Purpose) -> Any:
         """The value of a text that msgspec would misread, or None.
