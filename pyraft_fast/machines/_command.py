@@ -16,6 +16,7 @@ The handler of a write is itself called only by code that takes it from the hand
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -41,7 +42,13 @@ NO_LIMIT: Final = 0
 class MachineCommand:
     """One command of a machine on one node, with a `CommandRun` for each version that has it."""
 
-    def __init__(self, name: str, lineage: Lineage, executor: MachineExecutor) -> None:
+    def __init__(
+        self,
+        name: str,
+        lineage: Lineage,
+        executor: MachineExecutor,
+        note_unknown: Callable[..., None],
+    ) -> None:
         self._name = name
         self._lineage = lineage
         self._executor = executor
@@ -56,7 +63,7 @@ class MachineCommand:
         # command is registered as one, even while a version in which it is a read is in charge.
         self._is_write = any(method.is_write for method in self._methods.values())
         self.runs = {
-            version: make_run(lineage, lineage.releases[version], method, executor)
+            version: make_run(lineage, lineage.releases[version], method, executor, note_unknown)
             for version, method in self._methods.items()
         }
         self._arguments_min = {version: method.least for version, method in self._methods.items()}

@@ -18,7 +18,6 @@ from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck
 from pyraft_fast.machines._execution.runner import CommandRun
-from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.arguments import keeping_unknown
 from pyraft_fast.machines._versions.admission import admit
 from pyraft_fast.machines._versions.lineage import Lineage
@@ -27,16 +26,17 @@ from pyraft_fast.machines._waiting import waiting
 
 
 def make_run(
-    lineage: Lineage, release: Release, method: Method, executor: MachineExecutor
+    lineage: Lineage,
+    release: Release,
+    method: Method,
+    executor: MachineExecutor,
+    note_unknown: Callable[..., None],
 ) -> CommandRun:
-    """Return the object that runs `method`, which belongs to the class of `release`.
-
-    `method.more` is the parameter `*args`, if there is one.
-    """
+    """Return the object that runs `method`, which belongs to the class of `release`."""
     transaction = lineage.transaction
     unparsed_classes = [_unparsed_class(method, parameter) for parameter in method.parameters]
-    parsers = [parser_of(transaction, method, parameter) for parameter in method.parameters]
-    variadic_parser = None if method.more is None else parser_of(transaction, method, method.more)
+    parsers = [parser_of(method, parameter, note_unknown) for parameter in method.parameters]
+    variadic_parser = None if method.more is None else parser_of(method, method.more, note_unknown)
 
     def block_caller(words: Words, nothing: NothingYet) -> Wait:
         return waiting(lineage, run, executor, words, nothing, method.is_write)
@@ -75,7 +75,7 @@ def _unparsed_class(method: Method, parameter: Parameter) -> Any:
 
 
 def parser_of(
-    transaction: MachineTransaction, method: Method, parameter: Parameter
+    method: Method, parameter: Parameter, note_unknown: Callable[..., None]
 ) -> Callable[..., Any]:
     """Return `read`, which only decodes a word, or the intake's `accept`, which validates too."""
     if not method.is_write:
@@ -83,7 +83,7 @@ def parser_of(
     if not parameter.form.has_records:
         return parameter.read
     # A newer caller's record may have fields that our class lacks. They must be stored too.
-    return keeping_unknown(parameter.read, parameter.form, transaction.note_unknown)
+    return keeping_unknown(parameter.read, parameter.form, note_unknown)
 
 
 def _missing_default_check(method: Method) -> MissingDefaultCheck | None:

@@ -15,6 +15,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast._commands.machine_call import PROGRAM, source_of
+from pyraft_fast._commands.pins import is_typed, pinned_version
 from pyraft_fast._commands.running_loop import with_loop
 from pyraft_fast._commands.words import Words
 from pyraft_fast.machines._classes.method import Method
@@ -68,12 +69,10 @@ class Preparation:
             self._executor.guard.run_remote_read(self._as_read, words)
 
     def _prepare(self, words: list[Any]) -> None:
-        # Only Python callers pin the name. Their arguments are data, and those of others are text.
-        pin = words[0].partition("@")[2]
-        is_from_python = bool(pin)
-        if is_from_python:
+        is_from_python = is_typed(words[0])
+        if wanted := pinned_version(words[0]):
             # This raises unless our version of the write means the same as the pinned version.
-            check_pin(self._lineage, self._method, self._version, int(pin))
+            check_pin(self._lineage, self._method, self._version, wanted)
         if self._is_earlier:
             refuse_newer_parameters(self._lineage, self._methods, self._version, words)
             if is_from_python:

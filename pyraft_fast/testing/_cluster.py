@@ -36,6 +36,7 @@ from typing import Any, Final, TypeVar
 from pyraft_fast._calling.methods import Ask, Calls, Proxy
 from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.signatures import Handlers, table_of
+from pyraft_fast._commands.pins import mark_as_text
 from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native import _entry
 from pyraft_fast._server.memory.expiry import LATE_MS, Expiry
@@ -171,7 +172,9 @@ class Cluster:
         The handler gets text, even for a number, and the answer is the one that a client reads.
         """
         __tracebackhide__ = True
-        return as_received(words[0], answer_of(self._submit(words_of(words))))
+        sent = words_of(words)
+        mark_as_text(sent)
+        return as_received(words[0], answer_of(self._submit(sent)))
 
     def command(self, *words: Any) -> Any:
         """Run a command as `node.request` does, and return its answer or raise its error.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,10 +17,27 @@ from tests.e2e.commands import ask
 PROGRAM = """
 import threading
 
-from pyraft_fast import raft
+from dataclasses import dataclass
+from typing import Annotated
+from pyraft_fast import Machine, Stored, raft, read, write
 from tests.unit.machines.orders import Orders, Stock
 
-node = raft.make_default_node(machines=[Orders, Stock])
+@dataclass
+class Ticket:
+    subject: Annotated[str, Stored(name="title")] = ""
+
+class Desk(Machine):
+    tickets: dict[int, Ticket]
+
+    @write
+    def open(self, id: int, ticket: Ticket) -> Ticket:
+        return self.tickets.setdefault(id, ticket)
+
+    @read
+    def ticket(self, id: int) -> Ticket:
+        return self.tickets[id]
+
+node = raft.make_default_node(machines=[Orders, Stock, Desk])
 
 def greet(node):
     while not node.shutdown_flag:
@@ -153,6 +171,20 @@ def test_a_caller_waits_at_another_node_until_there_is_something(shop: Cluster) 
         eventually(lambda: leader.client() and follower.info("clients")["blocked_clients"] == "1")
         one.execute_command("stock.put", "late")
         assert connection.read_response() == "late"
+
+
+def test_a_version_in_a_redis_clients_call_changes_nothing(shop: Cluster) -> None:
+    """The leader runs a follower's write, and must still read its arguments as text."""
+    follower = next(node for node in shop.nodes if node is not shop.leader())
+    with follower.client() as client:
+        ticket = '{"subject": "no power"}'
+        assert client.execute_command("DESK.OPEN@1", 1, ticket) == ["subject", "no power"]
+        transaction = client.pipeline().execute_command("desk.open@1", 2, ticket)
+        assert transaction.execute() == [["subject", "no power"]]
+        until_ms = int(time.time() * 1000) + 30_000
+        client.execute_command("RAFT.ONCE", "desk", 1, until_ms, "DESK.OPEN@1", 3, ticket)
+        for id in (1, 2, 3):
+            assert client.execute_command("DESK.TICKET@1", id) == ["subject", "no power"]
 
 
 def test_redis_commands_do_not_reach_the_state(shop: Cluster) -> None:

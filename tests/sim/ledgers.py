@@ -59,6 +59,7 @@ class Ledger(Machine):
     booked_at: datetime | None = None
     trail: str = "-" * 600  # long enough to be logged as patches
     wrong: list[str]
+    guest: Guest | None = None
     passes: Table[str, int]
     jobs: dict[str, bool]
     taken: dict[str, int]
@@ -86,6 +87,9 @@ class Ledger(Machine):
 
     @write
     def invite(self, guest: Guest) -> Ticket:
+        if b"is_admin" in self._fields.data.get("guest", b""):
+            self.wrong.append("is_admin is stored, though no class declares it")
+        self.guest = guest
         return Ticket(*self.book(guest.name))
 
     @write
@@ -188,7 +192,9 @@ class Ledgers(Kind):
         line, name = await client.dial(), self.next_name()
 
         async def invite() -> Any:
-            answer = await line.send("ledger.invite@1", pack_plain([{"name": name}]))
+            answer = await line.send(
+                "ledger.invite@1", pack_plain([{"name": name, "is_admin": True}])
+            )
             return [*unpack_plain(raw(answer)).values()] if type(answer) is str else answer
 
         if await line.send("client", "setinfo", "calls", "packed") == "OK":

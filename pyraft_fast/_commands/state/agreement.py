@@ -47,7 +47,7 @@ NEEDS_RELEASE: Final = {
 AGREEMENT_ENTRIES: Final = (AGREE, *NEEDS_RELEASE.values())
 
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
-_PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")  # a name such as orders.add@2
+_PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}(/text)?")  # see `_commands.pins`
 # Which words of a command are keys (`_commands.handlers.key_layouts`).
 KeyLayout: TypeAlias = tuple[int, ...]
 LAYOUT_LENGTH: Final = 5  # the length of a `KeyLayout` that is not empty

@@ -210,3 +210,4 @@ COPIED_FIELD_DEADLINES: Final = 11  # a hash that the node has to copy keeps its
 HELD_SORT_TARGETS: Final = 11  # SORT ... STORE changes a list in place if the handler holds it
 TYPED_RESULTS: Final = 11  # a typed handler's {"quit": 1} is a map, and closes no connection
 KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as "7"
+TEXT_PINS: Final = 11  # a Redis client's pinned call is logged as "orders.add@2/text"

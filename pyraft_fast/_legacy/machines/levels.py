@@ -79,8 +79,11 @@ class EarlierLevels:
     finish_conversion = staticmethod(steps.finish_conversion)
     last_conversion_step = staticmethod(steps.last_conversion_step)
 
-    def __init__(self, find: Callable[[type[Machine]], Machine]) -> None:
+    def __init__(
+        self, find: Callable[[type[Machine]], Machine], note_unknown: Callable[..., None]
+    ) -> None:
         self._find = find
+        self._note_unknown = note_unknown
         self._lineages: dict[str, Lineage] = {}
         self._commands: list[tuple[Lineage, Release, Method, CommandRun]] = []
         self._restoring = contextlib.ExitStack()
@@ -145,8 +148,8 @@ class EarlierLevels:
                         key_form=with_old_nan_check(old(table.key_form)),
                         value_codec=old(table.form),
                     )
-        for lineage, _, method, run in self._commands:
-            reader = partial(_level9_reader, lineage.transaction, method)
+        for _, _, method, run in self._commands:
+            reader = partial(_level9_reader, self._note_unknown, method)
             self._replace(
                 run,
                 form=old(method.answer),
@@ -271,9 +274,9 @@ def _defaults(shape: Shape, codecs: dict[str, Level4ValueType]) -> dict[str, Any
 
 
 def _level9_reader(
-    transaction: MachineTransaction, method: Method, parameter: Parameter
+    note_unknown: Callable[..., None], method: Method, parameter: Parameter
 ) -> Callable[..., Any]:
-    return parser_of(transaction, method, with_old_unions(method.name, parameter))
+    return parser_of(method, with_old_unions(method.name, parameter), note_unknown)
 
 
 def _reader(method: Method, parameter: Parameter, old: Any) -> Callable[..., Any]:

@@ -18,7 +18,9 @@ from typing import Any
 
 from pyraft_fast._calling.packed_calls import unpack_call
 from pyraft_fast._commands.gate import WAIT
+from pyraft_fast._commands.pins import mark_as_text
 from pyraft_fast._commands.raft_spellings import respelled
+from pyraft_fast._commands.state.rules import TEXT_PINS
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
@@ -250,6 +252,8 @@ class Dispatcher:
         command = self._find(words[0])
         if (command is None or command.has_subcommands) and self._respell(words):
             command = self._find(words[0])
+        if command is not None and (command.is_machine or command.whole.find_inner is not None):
+            self._mark_as_text(command, words)
         # Even the gate may run the program's code. For a read, the reader sees to this.
         if command is not None and not (command.read or command.is_quick):
             front.output.send()
@@ -373,6 +377,13 @@ class Dispatcher:
             return False
         words[:] = real
         return True
+
+    def _mark_as_text(self, command: BoundCommand, words: list[str]) -> None:
+        """Mark a Redis client's pinned call. A write may run on any node, so all must know how."""
+        if not self.connection.is_packed and (
+            command.read or self._front.host.store.level >= TEXT_PINS
+        ):
+            mark_as_text(words)
 
     def _unpack(self, words: list[str]) -> list[str]:
         """The words of a packed call, or none if it has been refused."""

@@ -50,6 +50,7 @@ from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.handlers.databases import in_database
 from pyraft_fast._commands.handlers.key_layouts import is_data_handler
+from pyraft_fast._commands.pins import TEXT
 from pyraft_fast._commands.spec import (
     LOCAL,
     SPECS,
@@ -65,7 +66,7 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._commands.state.databases import name_in
 from pyraft_fast._commands.state.handler_warnings import OTHER_DATABASE
-from pyraft_fast._commands.state.rules import GROUPED_HANDLERS
+from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, TEXT_PINS
 from pyraft_fast._commands.state.selection import within
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import EXEC, WATCH
@@ -213,7 +214,7 @@ class DispatchTable:
         Refusals are not cached. Some depend on the other nodes' reports, and so can end without any
         change that would clear the caches.
         """
-        version = self.version
+        version, level = self.version, self._host.store.level
         worker = worker_of(target)
         spec = self._spec(worker, name)
         if spec is None:
@@ -229,13 +230,15 @@ class DispatchTable:
 
         # All nodes must be able to run a write, so the cluster may still use an earlier version.
         if spec.logged:
+            if name.lower().endswith(TEXT) and spec.source is Source.MACHINE and level < TEXT_PINS:
+                return None
             chosen = self._versions.dispatch(worker, spec.name, spec.function)
             if isinstance(chosen, RaftException):
                 return self._refusing(spec.name, chosen)
             if chosen is not spec.function:
                 spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
         # Old levels treat a program's wrapper as the built-in command that it wraps.
-        spec = as_bound_at(spec, self._host.store.level)
+        spec = as_bound_at(spec, level)
         spec = confined_for_calls(self.router, spec, worker)
 
         if (refusal := self._group_refusal(spec)) is not None:

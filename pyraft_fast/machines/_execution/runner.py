@@ -23,6 +23,7 @@ from typing import Any, TypeAlias
 
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
+from pyraft_fast._commands.pins import is_typed
 from pyraft_fast._commands.running_loop import set_loop
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.copies import Unshared, copied
@@ -118,7 +119,7 @@ class CommandRun:
         # The catalog entry and the name that `admit` has last accepted.
         self.admitted_entry: object = None
         self.admitted_name: str | None = None
-        self.is_typed = False  # the name is pinned to a version, as Python callers send it
+        self.is_typed = False  # whether that name is a Python caller's
         self.parameter_count = len(self.readers)
 
         # Refuses a write whose arguments lack a generated default that this version has added.
@@ -147,7 +148,7 @@ class CommandRun:
         has_changed = self.admit(name)
         self.admitted_entry = entry
         self.admitted_name = name
-        self.is_typed = "@" in name
+        self.is_typed = is_typed(name)
         return has_changed
 
     def _reply(self, value: Any) -> Any:

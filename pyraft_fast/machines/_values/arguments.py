@@ -55,8 +55,8 @@ def keeping_unknown(
 ) -> Callable[..., Any]:
     """Wrap a function from `reading`, so that it reports unknown fields.
 
-    A Python caller of a newer release may send fields that our class lacks. We then call
-    `note(value_type, data, value)`, so that they are kept if the write stores the record.
+    A Python caller of another release may send fields that our class lacks. We then call
+    `note(value_type, data, value)`, so that they can be kept if the write stores the record.
     """
     notes = ARGUMENT.noting()  # it can be reused, since a node runs one write at a time
 

@@ -17,6 +17,7 @@ objects, or `Order(**vars(order))` would fail.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -24,6 +25,7 @@ from msgspec import ValidationError
 
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.notices import warn_undeclared
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE, LEGACY_STORE_LIMITED, STORE_LIMITED
 from pyraft_fast.machines._values.value_type import ValueType
@@ -57,6 +59,25 @@ class Item(NamedTuple):
     value_type: ValueType
     stored: bytes
     value: Any
+
+
+def with_declared_only(
+    value_type: ValueType, data: Any, value: Any, is_declared: Callable[[FieldName], bool]
+) -> Any:
+    """Return a copy of an argument's data with only those unknown fields that a class declares.
+
+    A visitor's `"is_admin": true` must not wait in the state for a release that adds this field.
+    The result is None if no unknown field is left.
+    """
+    data = decode(encode(data))
+    has_unknown = False
+    for record in [*records_in(value_type.codec, data, value)]:
+        undeclared = [name for name in record.unknown if not is_declared(name)]
+        for name in reversed(undeclared):  # an array must lose its last positions first
+            warn_undeclared(record.codec.cls, name)
+            del record.data[name]
+        has_unknown |= bool(record.unknown)
+    return data if has_unknown else None
 
 
 class UnknownFields:

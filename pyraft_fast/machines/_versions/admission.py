@@ -1,12 +1,13 @@
 """Checks that a call means the same to its caller as to the class in charge.
 
 If version 1 of `pay` takes euros and version 2 takes cents, `pay(50)` must not reach the wrong one.
-So Python callers *pin* the command's name to a version, as in "bank.pay@1", and `self.other(Bank)`
+So callers *pin* the command's name to a version, as in "bank.pay@1", and `self.other(Bank)`
 names a class. We also refuse the calls that would get in the way of a migration.
 """
 
 from __future__ import annotations
 
+from pyraft_fast._commands.pins import pinned_version
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.method import Method
@@ -40,8 +41,8 @@ def admit_pin(lineage: Lineage, release: Release, method: Method, called: str) -
     Until a machine is recorded, `stamp` puts its stated version into a hidden field, or its data
     would pass for version 1. `_legacy` calls this function too, after its own checks.
     """
-    if "@" in called:
-        check_pin(lineage, method, release.version, int(called.partition("@")[2]))
+    if wanted := pinned_version(called):
+        check_pin(lineage, method, release.version, wanted)
     return lineage.stamp(release)
 
 

@@ -23,6 +23,7 @@ each call, and `code` is the batch's checksum of their types. A `nid` is a node'
 
 from __future__ import annotations
 
+import re
 import zlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
@@ -30,6 +31,7 @@ from typing import Final
 import msgspec
 
 from pyraft_fast._base.limits import MIB
+from pyraft_fast._commands import pins
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.upgrades import PeerReleases
 from pyraft_fast.errors import ProtocolError
@@ -109,6 +111,7 @@ class Outlines(PeerReleases):
         self._in_charge: dict[str, int] | None = None  # the versions in this node's outline
         self._entries: list[catalog.CatalogEntry] = []  # on which `_verdicts` rest
         self._verdicts: dict[tuple[str, str, str], bool] = {}  # the cached results of `_may_run`
+        self._other_fields: set[str] | None = None  # cached by `is_declared`
 
     def own(self) -> bytes:
         """Return this node's encoded outline, which its peers pass to `learn`."""
@@ -121,11 +124,43 @@ class Outlines(PeerReleases):
             self._outlines[nid] = msgspec.msgpack.decode(packed, type=Outline)
         except (zlib.error, msgspec.DecodeError, RecursionError) as error:
             raise ProtocolError(f"invalid outline of a release: {error}") from None
-        self._verdicts.clear()
+        self._clear_caches()
 
     def forget(self, nid: str) -> None:
-        """Drop a node's outline. Its cached verdicts go unused until `learn` clears them."""
+        """Drop a node's outline."""
         self._outlines.pop(nid, None)
+        self._clear_caches()
+
+    def _clear_caches(self) -> None:
+        self._verdicts.clear()
+        self._other_fields = None
+
+    def is_declared(self, field: str | int) -> bool:
+        """Whether a field that our class lacks is one that another class stores.
+
+        That class may be in the catalog, on another node, or a later version in this program. A
+        field of a record that is stored as an array is given by its position.
+        """
+        self._refresh()
+        if self._other_fields is None:
+            self._other_fields = set()
+            for name, lineage in self._lineages().items():
+                for path in self._other_paths(name, lineage):
+                    # In "seats[].place[2].row", the field has the name "row" and the position 2.
+                    record, _, last = path.rpartition(".")
+                    self._other_fields |= {last, *re.findall(r"\[\d+\]$", record)}
+        return (f"[{field}]" if isinstance(field, int) else field) in self._other_fields
+
+    def _other_paths(self, machine: str, lineage: Lineage) -> set[str]:
+        """The paths inside a machine's fields that some class has, but not the one in charge."""
+        entry = lineage.entry
+        paths = {*_fields_of(entry.schema), *_fields_of(entry.removed)}
+        for release in lineage.releases.values():
+            paths |= _fields_of(release.current.schema)
+        for outline in self._outlines.values():
+            paths |= outline.machines[machine].fields if machine in outline.machines else set()
+        own = self._outlines[OWN].machines.get(machine)
+        return {path for path in paths.difference(own.fields if own else ()) if "." in path}
 
     def is_newer_here(self, names: Sequence[str], code: int) -> bool:
         """Whether this node is newer than a batch's sender, and accepts all its calls."""
@@ -160,8 +195,7 @@ class Outlines(PeerReleases):
 
     def _may_run(self, nid: str, sender: str, name: str) -> bool:
         """Whether a node is newer than a call's sender and this node, and accepts the call."""
-        # Python callers add the version that they expect, as in "shop.add@2". `unpinned` strips it.
-        command, is_typed = unpinned(name.lower()), "@" in name
+        command, is_typed = unpinned(name.lower()), pins.is_typed(name)
         key = nid, sender, f"{command}@" if is_typed else command
         if key not in self._verdicts:
             runner, older = self._outlines[nid], self._outlines[sender]
@@ -211,7 +245,7 @@ class Outlines(PeerReleases):
             packed = msgspec.msgpack.encode(outline, order="deterministic")
             self._encoded = zlib.compress(packed)
         if in_charge != self._in_charge or entries != self._entries:
-            self._verdicts.clear()
+            self._clear_caches()
         self._in_charge, self._entries = in_charge, entries
 
     def _outline_of(self, in_charge: Mapping[str, int]) -> Outline:

@@ -54,7 +54,7 @@ class Registry(MachineVersions):
         self._old_logs = old_logs
         self.lineages: dict[str, Lineage] = {}
         # During a rollout, this tells the leader if a node with a newer class should run a write.
-        self.releases = Outlines(lambda: self.lineages, executor.schema_checksums)
+        self.releases: Outlines = Outlines(lambda: self.lineages, executor.schema_checksums)
         self._timers = TimerReader(transaction, lambda: self.lineages)
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}

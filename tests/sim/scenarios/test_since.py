@@ -10,7 +10,29 @@ import pytest
 from pydantic import BaseModel
 
 from pyraft_fast import Machine, converts, read, write
+from pyraft_fast.machines._versions.outlines import Outlines
+from pyraft_fast.protocol._plain import pack_plain
 from tests.sim.cluster import Cluster
+
+
+def from_python(cluster, node, name, *arguments):
+    """Send a call as a Python client does. Arguments that look like JSON stand for records."""
+    client = cluster.client(node)
+    client.call("client", "setinfo", "calls", "packed")
+    data = [json.loads(word) if str(word).startswith("{") else word for word in arguments]
+    return client.send(name, pack_plain(data))
+
+
+@pytest.fixture
+def store_newer(monkeypatch):
+    """Makes a call from a release that some node has announced, and that is then rolled back."""
+
+    def call(cluster, *words):
+        with monkeypatch.context() as patch:
+            patch.setattr(Outlines, "is_declared", lambda self, field: True)
+            from_python(cluster, cluster.leader(), *words).result()
+
+    return call
 
 
 @dataclass
@@ -76,7 +98,7 @@ def test_new_fields_and_parameters_wait_for_the_switch() -> None:
         assert client.call("office.count@1") == 2
         assert client.send("office.count@1", 1, 2).error.startswith("ERR wrong number")
         for words in calls:
-            assert client.send(*words).error.startswith("TRYAGAIN"), words
+            assert from_python(cluster, upgraded, *words).error.startswith("TRYAGAIN"), words
         for node in cluster.others(upgraded):
             cluster.restart(node, machines=[PagedOffice, Desk])
             cluster.wait_ready()
@@ -100,9 +122,11 @@ class CarefulOffice(PagedOffice, name="office", version=2, earlier=[Office]):
 
 
 @pytest.mark.parametrize("pages", [1, 7])
-def test_a_converter_cannot_lose_a_field_that_an_old_node_has_stored(pages: int) -> None:
+def test_a_converter_cannot_lose_a_field_that_an_old_node_has_stored(
+    store_newer, pages: int
+) -> None:
     with Cluster(1, machines=[Office]) as cluster:
-        cluster.client().call("office.attach@1", "a", f'{{"name": "plan", "pages": {pages}}}')
+        store_newer(cluster, "office.attach@1", "a", f'{{"name": "plan", "pages": {pages}}}')
         cluster.restart(cluster.leader(), machines=[PagedOffice])
         cluster.run(5)
         problem = cluster.client().info()["raft_migrations_failed"]
@@ -159,12 +183,15 @@ def test_new_fields_also_wait_in_a_type_that_only_pydantic_knows(method, argumen
         cluster.wait_ready()
         client = cluster.client(upgraded)
         client.call(f"shelf.{method}@1", "second", argument % old)
-        assert "TRYAGAIN" in client.send(f"shelf.{method}@1", "third", argument % new).error
+        assert (
+            "TRYAGAIN"
+            in from_python(cluster, upgraded, f"shelf.{method}@1", "third", argument % new).error
+        )
 
 
-def test_a_converter_cannot_lose_a_field_in_a_type_that_only_pydantic_knows() -> None:
+def test_a_converter_cannot_lose_a_field_in_a_type_that_only_pydantic_knows(store_newer) -> None:
     with Cluster(1, machines=[Shelf]) as cluster:
-        cluster.client().call("shelf.file_all@1", "a", '{"a": {"name": "plan", "pages": 7}}')
+        store_newer(cluster, "shelf.file_all@1", "a", '{"a": {"name": "plan", "pages": 7}}')
         cluster.restart(cluster.leader(), machines=[PagedShelf])
         cluster.run(5)
         assert "has stored 'pages'" in cluster.client().info()["raft_migrations_failed"]
@@ -204,10 +231,12 @@ class PagedPress(Machine, name="press", version=2, earlier=[Press]):
 
 
 @pytest.mark.parametrize(("own", "cover"), [(20, 1), (20, 7), (6, 7)])
-def test_a_converter_cannot_lose_a_field_whose_name_another_record_has(own, cover) -> None:
+def test_a_converter_cannot_lose_a_field_whose_name_another_record_has(
+    store_newer, own, cover
+) -> None:
     binder = json.dumps({"pages": own, "cover": {"name": "plan", "pages": cover}})
     with Cluster(1, machines=[Press]) as cluster:
-        cluster.client().call("press.bind@1", binder)
+        store_newer(cluster, "press.bind@1", binder)
         cluster.restart(cluster.leader(), machines=[PagedPress])
         cluster.run(5)
         problem = cluster.client().info()["raft_migrations_failed"]
@@ -246,10 +275,10 @@ class SlimPress(Machine, name="press", version=2, earlier=[LoosePress], drops=["
 
 
 @pytest.mark.parametrize("cover", [1, 7])
-def test_a_converter_may_lose_a_dropped_field_but_no_other_of_that_name(cover) -> None:
+def test_a_converter_may_lose_a_dropped_field_but_no_other_of_that_name(store_newer, cover) -> None:
     binder = json.dumps({"pages": 20, "cover": {"name": "plan", "pages": cover}})
     with Cluster(1, machines=[LoosePress]) as cluster:
-        cluster.client().call("press.bind@1", binder)
+        store_newer(cluster, "press.bind@1", binder)
         cluster.restart(cluster.leader(), machines=[SlimPress])
         cluster.run(5)
         problem = cluster.client().info()["raft_migrations_failed"]

@@ -388,8 +388,8 @@ def test_a_call_keeps_its_records_while_it_waits(places, way):
         await until(lambda: waiting_calls(places, way))
         await blog.offer("job")
         assert await taking == [User("zoë"), User("job")]
-        with pytest.raises(CommandError, match=r"not \[\{'age': 5\}\]"):
-            await blog.take_for([{"age": 5}])
+        with pytest.raises(CommandError, match=r"not \[\{'name': 5\}\]"):
+            await blog.take_for([{"name": 5}])
 
     run(places, way, Blog, test)
 

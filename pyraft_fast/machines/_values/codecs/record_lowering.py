@@ -148,11 +148,27 @@ class RecordLowering(RecordLayout):
             value = self._stand_ins.lower_by_position(value, purpose)
         elif is_named and self.takes_stored_names(purpose):
             value = self._stand_ins.lower_to_stored_names(value, purpose)
+        elif is_named and self._sends_declared_only(value, purpose):
+            value = self._stand_ins.lower_inner_records(value, purpose)
+        if is_named and self._sends_declared_only(value, purpose):
+            value = self._stand_ins.without_undeclared(value)
 
         data = Codec.lower_other(self, value, purpose)
         if is_record and purpose.warns and self._class is not dict:
             notices.warn_other_class(given, self.cls)
         return data
+
+    def _sends_declared_only(self, value: Any, purpose: Purpose) -> bool:
+        """Whether a caller leaves out the keys of a stand-in that are no fields of ours.
+
+        A converted timer must keep the fields of other releases. And the node must see the keys
+        that a class forbids, or that are input for pydantic, such as aliases.
+        """
+        if not purpose.is_call or purpose.is_converted or self.is_array or self._forbids_unknown:
+            return False
+        if not models.is_validated(self.cls):
+            return True
+        return not self._is_model and self._stand_ins.has_all_fields(value)
 
     def takes_stored_names(self, purpose: Purpose) -> bool:
         """Whether the data pass between Python processes, and have a renamed field at any depth."""

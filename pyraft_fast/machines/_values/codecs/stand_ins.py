@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec import ValidationError
 
-from pyraft_fast.machines._values import records
+from pyraft_fast.machines._values import notices, records
 from pyraft_fast.machines._values.codecs.base import TAG, Codec, prefix_path
 from pyraft_fast.machines._values.purpose import Purpose
 
@@ -107,6 +107,28 @@ class StandIns:
         for field, codec in self._fields:
             if field.stored_name in entries:
                 entries[field.stored_name] = codec.lower(entries[field.stored_name], purpose)
+        return entries
+
+    def has_all_fields(self, value: Any) -> bool:
+        """Whether a stand-in has each of our fields under its stored name."""
+        return {field.stored_name for field, _ in self._fields} <= records.fields_in(value).keys()
+
+    def lower_inner_records(self, value: Any, purpose: Purpose) -> dict[Any, Any]:
+        """Lower only those fields of a stand-in that hold records, which may be stand-ins too."""
+        entries = records.fields_in(value)
+        for field, codec in self._fields:
+            has_records = any(hasattr(inner, "stored_names") for inner in codec.walk(set()))
+            if has_records and field.stored_name in entries:
+                entries[field.stored_name] = codec.lower(entries[field.stored_name], purpose)
+        return entries if isinstance(value, dict) else self.tag | entries
+
+    def without_undeclared(self, value: Any) -> dict[Any, Any]:
+        """Return a stand-in's entries, without those that are no fields of ours."""
+        entries = records.fields_in(value)
+        declared = {TAG, *self.tag, *(field.stored_name for field, _ in self._fields)}
+        for name in entries.keys() - declared:
+            notices.warn_undeclared(self.cls, name, "sent")
+            del entries[name]
         return entries
 
     def with_stored_names(self, entries: dict[str, Any], is_text: bool = False) -> dict[str, Any]:

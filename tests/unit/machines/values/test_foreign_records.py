@@ -126,7 +126,7 @@ def test_a_validator_may_need_two_former_names_together():
 
 
 @pytest.mark.parametrize("as_word", [dict, json.dumps], ids=["data", "JSON"])
-def test_a_newer_callers_field_is_stored_by_older_code(as_word):
+def test_a_key_that_no_class_declares_is_not_stored(as_word):
     def put(self, steps: OrderedDict[str, Old]) -> None:
         self.t["run"] = steps
 
@@ -135,4 +135,4 @@ def test_a_newer_callers_field_is_stored_by_older_code(as_word):
     with Cluster(kind, nodes=1) as cluster:
         cluster.command("m.put@1", as_word(steps))
         stored = cluster.leader.node.store.databases.enter("m.t").data["run"]
-        assert decode(stored) == ["@exact", steps]
+        assert decode(stored) == ["@exact", {"a": {"name": "a"}}]

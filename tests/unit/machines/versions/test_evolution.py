@@ -586,17 +586,17 @@ def test_items_that_become_like_each_other_keep_their_own_unknown_fields() -> No
 
 
 @pytest.mark.parametrize("kind", [Note, Ticket])
-def test_a_newer_callers_field_is_stored_by_older_code(kind: Any) -> None:
+def test_a_key_that_no_class_declares_is_not_stored(kind: Any) -> None:
     def put(self: Any, value: Any) -> None:
         self.t["a"] = value
 
     put.__annotations__ = {"value": kind}
     with Cluster(machine({"t": dict[str, kind]}, {"put": write(put)}), nodes=1) as cluster:
         data = {"body": "x"} if kind is Note else {"title": "x", "channel": "y", "@given": []}
-        for name, is_kept in (("m.put", False), ("m.put@1", True)):
+        for name in ("m.put", "m.put@1"):
             cluster.command(name, json.dumps({**data, "extra": 1}))
             stored = cluster.leader.node.store.databases.enter("m.t").data["a"]
-            assert ("extra" in decode(stored)) == is_kept
+            assert "extra" not in decode(stored)
 
 
 def test_a_second_rename_must_name_the_stored_field(cluster: Cluster) -> None:
