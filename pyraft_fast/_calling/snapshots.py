@@ -145,10 +145,7 @@ def read_copy(
     # A store's name is that of its machine, perhaps `@` and a version, and perhaps `.` and a field.
     store = read_stores(path, lambda title: title.partition(".")[0].partition("@")[0] in names)
 
-    # `Machines` expects a node, but here it needs only these parts of one.
-    worker = SimpleNamespace(handler={})
-    machines = Machines(SimpleNamespace(store=store, random=random.Random(), worker=worker))
-    machines.add(*kinds)
+    machines = machines_over(store, kinds)
     if not machines.versions.stored_version(machine.machine_name):
         known = ", ".join(sorted(store.databases.enter(MACHINES).data)) or "none"
         raise ConfigError(f"the data have no machine {machine.machine_name!r}; they have {known}")
@@ -157,6 +154,15 @@ def read_copy(
     for kind in kinds:
         _seal(machines.find(kind))
     return _reading(machines.find(machine))
+
+
+def machines_over(store: Store, kinds: Iterable[type[Machine]]) -> Machines:
+    """These machines, with the state in a store that belongs to no node."""
+    # `Machines` expects a node, but here it needs only these parts of one.
+    worker = SimpleNamespace(handler={})
+    machines = Machines(SimpleNamespace(store=store, random=random.Random(), worker=worker))
+    machines.add(*kinds)
+    return machines
 
 
 def _migrate(machines: Machines, store: Store) -> None:

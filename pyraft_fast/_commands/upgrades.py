@@ -136,10 +136,10 @@ class MachineVersions:
         return []
 
     def standing(self) -> dict[str, str]:
-        """Texts for INFO: `migrations` in progress, `migrations_failed`, and two more.
+        """Texts for INFO: `migrations` in progress, `migrations_failed`, and three more.
 
         This program's own calls are all refused by the `machines_waiting` during a rollout, and by
-        the `machines_refused` for good.
+        the `machines_refused` for good. The `machines_unclaimed` have data, but no class here.
         """
         return {}
 

@@ -25,7 +25,8 @@ from pyraft_fast.client._threads import Client
 
 DESCRIPTION: Final = """\
 Show the versions that a running cluster has and those that its nodes could run. With --program,
-fetch a backup and try that program's migrations on it. The cluster's data are not changed.
+try that program on a backup, and print its plan: what becomes of each field, with examples from the
+data, and of each command. The cluster's data are not changed.
 """
 EPILOG: Final = """\
   pyraft-fast versions 10.0.0.1:5010
@@ -33,8 +34,8 @@ EPILOG: Final = """\
   pyraft-fast versions 10.0.0.1:5010 --program app:node
 
 exit status: 0 nothing is in the way; 1 the program would be refused, a write handler would be
-unavailable during the rollout, the program may have renamed or moved a field, its timers would
-fail, or the cluster did not answer; 2 invalid flags, or a program that does not start.
+unavailable during the rollout, the plan has a change that the program does not account for, or the
+cluster did not answer; 2 invalid flags, or a program that does not start.
 """
 
 
@@ -98,5 +99,5 @@ def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
         yield from (f"  {line}" for line in forecast["changes"])
         yield from (f"  WARNING: {line}" for line in forecast["warnings"])
         yield from (f"  REFUSED: {line}" for line in forecast["refused"])
-        if not any(forecast.values()):
+        if not (forecast["changes"] or forecast["warnings"] or forecast["refused"]):
             yield "  the data need no migration"

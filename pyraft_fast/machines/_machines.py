@@ -51,6 +51,7 @@ from pyraft_fast.machines._versions.admission import admit_other, other_mismatch
 from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.machines._versions.class_chain import classes_of
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.plan import conflict_of
 from pyraft_fast.machines._versions.registry import Registry
 
 M = TypeVar("M", bound=Machine)
@@ -152,7 +153,7 @@ class Machines:
         # A new machine may get its data from the `migrate` of another, and would seem empty until
         # then. `awaited_by` names that other machine, so that the lineage can refuse early calls.
         lineage = Lineage(
-            self._transaction, machines, self.versions.awaited_by, self._earlier_levels
+            self._transaction, machines, self.versions.awaited_by, conflict_of, self._earlier_levels
         )
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)

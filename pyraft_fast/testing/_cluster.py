@@ -34,6 +34,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final, TypeVar
 
 from pyraft_fast._calling.methods import Ask, Calls, Proxy
+from pyraft_fast._calling.snapshots import machines_over, read_stores
 from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.signatures import Handlers, table_of
 from pyraft_fast._commands.pins import mark_as_text
@@ -44,6 +45,7 @@ from pyraft_fast._server.memory.limit import Memory
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,
@@ -347,6 +349,19 @@ class Cluster:
             self._program = ProgramCode(self._is_used, {**self._program}, [*known, *added.values()])
             self._restart([])
             self._migrate()
+
+    def plan(self, *machines: type[Machine]) -> dict[str, list[Any]]:
+        """Check a release as `pyraft-fast versions --program` does, and change nothing.
+
+        `machines` are as for `upgrade`. The release is safe if the list "refused" is empty.
+        "warnings" and "changes" have further lines, and "plan" has the verdict on each path.
+        """
+        with self._lock:
+            with contextlib.suppress(CommandError):  # as in `upgrade`
+                self._migrate()
+            kinds = {kind.machine_name: kind for kind in (*self._program.machines, *machines)}
+            store = read_stores(self._write_snapshot().path, lambda _: True)
+        return machine_forecast(store, machines_over(store, kinds.values()).versions)
 
     def _restart(self, snapshots: Sequence[Checkpoint]) -> None:
         """Replace all replicas. Node 1 starts from `snapshots[0]`, node 2 from the next, and so on.

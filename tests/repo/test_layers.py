@@ -68,7 +68,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
-    | {"_calling", "log", "machines", "node", "worker"},
+    | {"_calling", "_calling.snapshots", "log", "machines", "node", "worker"},
     "cli": {"_config", "_server", "_server.sharding", "_storage", "raft"}
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
     "run_raft": {"cli"},

@@ -80,6 +80,7 @@ _RAFT_LINES: Final = {
     "migrations_failed": "migrations_failed",
     "machines_waiting": "machines_waiting",
     "machines_refused": "machines_refused",
+    "machines_unclaimed": "machines_unclaimed",
     "slots_disputed": "slots_disputed",
     "commit_index": "commit_index",
     "applied_index": "index",

@@ -28,10 +28,10 @@ class EarlierLineage(Lineage):
         versions = [meaning.version for meaning in agreed if isinstance(meaning, HandlerVersion)]
         return max([version, *versions]) or self.newest.version
 
-    def _losses(self, release: Release, field: str) -> list[str]:
+    def losses(self, release: Release, field: str) -> list[str]:
         """Nodes trust a stated version, and would run a grown class next to the old one."""
-        if not release.shape.kind.machine_version:
-            return super()._losses(release, field)
+        if not release.shape.kind.machine_version or field not in self.entry.schema:
+            return super().losses(release, field)
         matters = self.holds(field, self.entry.schema) or field in release.schema
         return field_losses(release, field, self.entry, may_grow=False) if matters else []
 

@@ -8,57 +8,64 @@ from pyraft_fast._legacy.machines.conversion import begin_conversion
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._state.migrate_signals import TooManyItems
+from pyraft_fast.machines._versions import call_verdicts, field_verdicts
 from pyraft_fast.machines._versions.converters import converted, like_a_command
 from pyraft_fast.machines._versions.migrate_write import reporting_errors, swap_renamed
-from pyraft_fast.machines._versions.plan import Plan
-from pyraft_fast.machines._versions.result_checks import check_losses, check_timers
+from pyraft_fast.machines._versions.plan import reasons_in
+from pyraft_fast.machines._versions.transition import Transition
+from pyraft_fast.machines._versions.verdicts import Severity
 
 
-def replay_switch(plan: Plan, items_max: int) -> None:
+def replay_switch(transition: Transition, items_max: int) -> None:
     """Rename tables, convert single values and call `migrate`, all or nothing.
 
     Raises CommandError, or TooManyItems beyond `items_max` unless that is 0.
     """
-    release, transaction = plan.release, plan.lineage.transaction
-    for name, converter in plan.converters.items():
-        if converter.source != name and plan.holds(name):
+    release, transaction = transition.release, transition.lineage.transaction
+    for name, converter in transition.converters.items():
+        if converter.source != name and transition.holds(name):
             raise CommandError(f"converting {converter.source} would overwrite the data in {name}")
-    swap_renamed(plan)
-    for name in plan.converters.keys() & release.tables.keys():
-        begin_conversion(release.tables[name], plan.converters[name])
+    swap_renamed(transition)
+    for name in transition.converters.keys() & release.tables.keys():
+        begin_conversion(release.tables[name], transition.converters[name])
 
     is_done = False
-    transaction.begin(f"{plan.lineage.name}.migrate", True, False)
+    transaction.begin(f"{transition.lineage.name}.migrate", True, False)
     transaction.scan_items_max = items_max
     try:
-        _change(plan)
+        _change(transition)
         transaction.settle()
         if 0 < 3 * items_max < sum(len(view.changes) for view in transaction.write_sets):
             raise TooManyItems
-        check_losses(plan)
-        check_timers(plan)
+        # The other verdicts came with later releases, and must not change an old log's outcome.
+        verdicts = [
+            *field_verdicts.compare(transition, is_final=True),
+            *call_verdicts.compare_timers(transition, is_final=True, passed_on=set()),
+        ]
+        for reason in reasons_in(verdicts, Severity.REFUSED):
+            raise CommandError(reason)
         transaction.commit()
         is_done = True
     finally:
         transaction.end()
         transaction.scan_items_max = 0
         if not is_done:
-            swap_renamed(plan)
-            plan.lineage.follow_catalog()
+            swap_renamed(transition)
+            transition.lineage.follow_catalog()
 
 
-def _change(plan: Plan) -> None:
-    machine = plan.release.machine
+def _change(transition: Transition) -> None:
+    machine = transition.release.machine
     fields = machine._fields
-    fields.assign(VERSION, plan.release.version)
-    for name, step in plan.release.written_shape.converters.items():
+    fields.assign(VERSION, transition.release.version)
+    for name, step in transition.release.written_shape.converters.items():
         stored = fields.data.get(step.source)
         if name in fields.forms and stored is not None:
             fields.remove(step.source)
             form = fields.transaction.current_rules().writer_of(fields.forms[name])
             fields.changes[name] = converted(step, form, stored, fields.store_name, step.source)
-    if plan.runs_migrate:
+    if transition.runs_migrate:
         with reporting_errors():
-            like_a_command(getcontext(), machine.migrate)(plan.old_version)
-    for name in plan.drops:
+            like_a_command(getcontext(), machine.migrate)(transition.old_version)
+    for name in transition.drops:
         fields.remove(name)

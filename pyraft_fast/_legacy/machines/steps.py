@@ -15,10 +15,10 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.lineage import Job, Lineage
-from pyraft_fast.machines._versions.plan import Plan
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
 from pyraft_fast.machines._versions.stores import swap
+from pyraft_fast.machines._versions.transition import Transition
 
 CURSOR_ITEMS: Final = 256  # per entry
 POLL_SECONDS: Final = 0.005
@@ -71,19 +71,19 @@ class EarlierSteps(MigrationSteps):
         """Put the new version in charge. With `is_all`, convert its tables right away."""
         entry, lineage = decode(data), self._lineages[self._machine]
         release = lineage.releases[entry.version]
-        plan = Plan(lineage, release, decode(before))
-        if plan.old_version >= entry.version:
+        transition = Transition(lineage, release, decode(before))
+        if transition.old_version >= entry.version:
             return self._entry
         try:
-            replay_switch(plan, items_max)
+            replay_switch(transition, items_max)
         except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
             return self._entry
-        for store_name in plan.dropped_stores:
+        for store_name in transition.dropped_stores:
             swap(self._databases, store_name, store_name + SPARE)
         self._has_switched = True
         self._command_changes = commands
-        converting = dict.fromkeys(sorted(plan.converters.keys() & release.tables.keys()), 0)
-        self._entry = entry.but(converting=converting, spare=plan.dropped_stores)
+        converting = dict.fromkeys(sorted(transition.converters.keys() & release.tables.keys()), 0)
+        self._entry = entry.but(converting=converting, spare=transition.dropped_stores)
         for name in converting if is_all else ():
             self._entry = self.convert(name, END)
         return self._entry

@@ -42,6 +42,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_ids_claimed": "two nodes claim one id; stop the copy, and see the refused node's log",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
+UNCLAIMED: Final = "these machines have data, but no class in a node's program"
 UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
 MIXED_PROCESSORS: Final = "scripts may give different results, because the nodes' processors differ"
 UNSAVED: Final = (
@@ -266,6 +267,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     # A mix leaves the cluster healthy, or else a move from host to host could not wait for health.
     kinds = [info.get("raft_processors", "") for info in infos.values()]
     warnings = [f"{MIXED_PROCESSORS}: {listed}" for listed in kinds if "," in listed]
+    unclaimed = (info.get("raft_machines_unclaimed") for info in infos.values())
+    warnings += [f"{UNCLAIMED}: {names}" for names in unclaimed if names]
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems, *warnings])]
     is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}
     # A member that is ready may be out of our reach.

@@ -52,6 +52,7 @@ In the child:
     touched_keys    tracks the keys that one command touches
     outcome_check   compares each entry's effect with the digest that the node recorded
     forecast        migrates a backup, and lists what would change
+    machine_plan    words the verdicts on one class, with the values that `survey` finds
 
 In both:
     history         reads a node's snapshots and log

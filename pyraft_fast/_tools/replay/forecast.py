@@ -5,50 +5,32 @@ side by side, during the *rollout*. Operators want to know that beforehand. So t
 a backup of the cluster, and we run its real migrations on that copy.
 
 For handlers, we compare the versions that the cluster has *agreed* on in its log with those that
-the new program *offers*. For machines, the terms are those of `machines._versions`:
-
-    lineage   all versions of one machine that the program has
-    release   the class of one such version; `lineage.newest` is the one to be deployed. The data
-              are at `lineage.version` (0 if there are none), and migrate to the release
-              `lineage.next`, if any. "The running release" is the class that the cluster has now
-    shape     the declarations of a release's class. Its `steps` convert fields from the version
-              before, and its `drops` name the data to delete
-    table     a field that is a dict, whose *items* are stored one by one
-    path      a field, or a field inside its values, as in "users[].phone"
-    schema    the stored type of each field, as nested dicts
-    form      the codec of a field's values: `fetch` decodes one, and `keep` encodes it
-    timer     a call that a machine has scheduled, and keeps in a field
-    entry     the cluster's record of the machine in its *catalog*: version, schema, removed fields
-    to fill   to store a new field's default in the items that were written without it
-
-The *level* is the version of pyraft-fast's own behaviour on which the cluster has agreed.
-
-`Player` calls `forecast` once. That compares the handlers, and then takes each machine through
-three stages: compare its class with the catalog, migrate its data, and check the migrated data. The
-functions of `advice` yield further warnings, ready to be shown.
+the new program *offers*. For machines, we show the plan of each class that takes over the data
+(`machines._versions.plan`), and then read every value with the newest one.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from itertools import chain
+from typing import Any, Final, NamedTuple, cast
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, HandlerVersion
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, HandlerVersion
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast._server.upgrades.programs import Definitions
+from pyraft_fast._tools.replay.machine_plan import MachinePlan
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.conversions.state import noting
-from pyraft_fast.machines._versions import advice
-from pyraft_fast.machines._versions.compatibility import evolution_of, is_timers
-from pyraft_fast.machines._versions.labels import renamings
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.plan import Plan, possible_renames, reasons_in
 from pyraft_fast.machines._versions.registry import Registry
-from pyraft_fast.machines._versions.renames import early_drop_warnings
-from pyraft_fast.machines._versions.schema import OPTIONAL, record_fields
+from pyraft_fast.machines._versions.schema import OPTIONAL
+from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict
 
 DEFINITIONS_SHOWN: Final = 10
 
@@ -81,48 +63,56 @@ class HandlerRollout(NamedTuple):
 
 
 def forecast(
-    store: Store, machines: Registry, offers: Offers, rollout: HandlerRollout | None = None
-) -> dict[str, list[str]]:
-    """Return lines for the operator, under the keys "changes", "warnings" and "refused".
+    store: Store,
+    machines: Registry,
+    offers: Offers,
+    rollout: HandlerRollout | None = None,
+    retired: Collection[str] = (),
+) -> dict[str, list[Any]]:
+    """Return the "plan" as data, and lines for the operator: "changes", "warnings" and "refused".
 
     `store` holds the backup, and is migrated in place. `machines` has the new program's lineages.
     `offers` has that program's versions of each write command, with the preferred one first.
+    `retired` names the stored machines that the running release lacks too.
     """
-    changes, warnings, unavailable = _handlers(store, machines, offers, rollout or HandlerRollout())
+    changes, warnings, refused = _handlers(store, machines, offers, rollout or HandlerRollout())
+    found = machine_forecast(store, machines, retired)
+    return found | {
+        "changes": changes + found["changes"],
+        "warnings": warnings + found["warnings"],
+        "refused": refused + found["refused"],
+    }
 
+
+def machine_forecast(
+    store: Store, machines: Registry, retired: Collection[str] = ()
+) -> dict[str, list[Any]]:
+    """The part of `forecast` that concerns machines."""
     # As in a cluster, the level stays as it is while a machine's items are being converted.
     if not is_converting(store):
         _raise_level(store)
-    for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
+    changes = []
+    program: dict[str, list[Verdict]] = {}
+    for name in machines.unclaimed():
         changes.append(f"{name} is not in this program; its data stay")
+        program[name] = [Verdict("", Fate.STILL_UNREAD if name in retired else Fate.UNREAD)]
 
-    # Migrating overwrites the catalog, so all comparisons with the running release come first.
-    # `questions` returns a refusal if the program removes one field and adds another without saying
-    # whether that is a rename. `in_order` puts machines last whose migration may need another one.
-    questions = machines.questions()
-    failures: list[str] = []
-    for lineage in machines.in_order():
-        if not lineage.entry.version and not lineage.version:
-            changes.append(f"{lineage.name} starts empty at version {lineage.newest.version}")
-        removals, notes = _evolution(lineage)
-        notes += [
-            *advice.misread_calls(lineage),
-            *_unfilled(lineage),
-            *early_drop_warnings(lineage),
-        ]
-        try:
-            _migrate(store, machines, lineage, changes, notes)
-        except CommandError as error:
-            failures.append(str(error))
-        else:
-            changes += removals
-            warnings += [*notes, *advice.stopped_timers(lineage), *_duplicates(lineage)]
-            warnings += _unreadable(lineage)
+    rehearsal = Rehearsal(store, machines)
+    rehearsal.run()
+    for plan in rehearsal.plans:
+        changes += plan.lines()
+        program.setdefault(plan.machine, []).extend(plan.verdicts)
 
-    # A failure's message has more exact advice than the questions have. Misfit timers are stored
-    # calls that the new classes would reject.
-    refused = [*unavailable, *(failures or questions), *machines.misfit_timers()]
-    return {"changes": changes, "warnings": warnings, "refused": refused}
+    verdicts = [*chain(*program.values()), *possible_renames(program)]
+    warnings = [*reasons_in(verdicts, Severity.NOTE, Severity.WARNING), *rehearsal.warnings]
+    # A failure's message has more exact advice than a verdict that is only unaccounted for.
+    refused = rehearsal.failures or reasons_in(verdicts, Severity.UNACCOUNTED)
+    return {
+        "plan": [plan.as_data() for plan in rehearsal.plans],
+        "changes": changes,
+        "warnings": [*dict.fromkeys(warnings)],
+        "refused": [*refused, *machines.misfit_timers()],
+    }
 
 
 def _raise_level(store: Store) -> None:
@@ -130,91 +120,73 @@ def _raise_level(store: Store) -> None:
     store.agree(store.agreement._replace(level=max(store.level, LEVEL_MIN)))
 
 
-def _migrate(
-    store: Store, machines: Registry, lineage: Lineage, changes: list[str], warnings: list[str]
-) -> None:
-    """Apply the commands that a leader would log for one machine, and add to both lists.
+class Rehearsal:
+    """Applies the steps that a leader would log, and keeps the plan of each class on the way."""
 
-    Raises CommandError if a cluster would refuse the release.
-    """
-    # `local_entries` derives each command from the current state, so we must apply one before we
-    # take the next. We describe a step before applying it, while the old version is still there.
-    is_filling = False
-    for words in machines.local_entries(lineage):
-        step = words[3]  # the words are [command, machine, serial number, step, ...]
-        if step in ("switched", "replace"):  # either puts the next version into effect
-            _raise_level(store)
-            changes += _migration(lineage)
-            warnings += advice.unconverted(lineage.next or lineage.newest)
-        elif step == "fill" and not (is_filling or lineage.next):
-            is_filling = True  # ask only once, since the answer may take a pass over all items
-            # A generated default, such as a random id, would differ in every read until it is
-            # stored. `awaits_defaults` says whether an item still lacks one.
-            if lineage.newest.awaits_defaults():
-                warnings.append(
-                    f"{lineage.name} has a new field with a generated default, so reads of old "
-                    "items wait until it is stored. If they may share one value, use "
-                    "`Stored(missing=...)`"
-                )
-        machines.apply(None, words)  # None takes the place of the node
+    def __init__(self, store: Store, machines: Registry) -> None:
+        self._store = store
+        self._machines = machines
+        self.plans: list[MachinePlan] = []
+        self.warnings: list[str] = []
+        self.failures: list[str] = []
+        self._unfinished: dict[str, MachinePlan] = {}  # the latest of each machine
+        self._has_migrated = False
 
+    def run(self) -> None:
+        # A `migrate` may fill another machine, so all are compared before any is migrated.
+        lineages = self._machines.in_order()
+        for lineage in lineages:
+            lineage.transaction.follow_level()
+            lineage.examine()
+            release = lineage.releases.get(lineage.active)
+            if release and not (lineage.conflict and lineage.next):
+                self._begin(Plan(lineage, release))
+        for lineage in lineages:
+            unfilled = [*_unfilled(lineage)]
+            try:
+                self._migrate(lineage)
+            except CommandError as error:
+                self.failures.append(str(error))
+                if lineage.next:
+                    self._begin(Plan(lineage, lineage.next))
+            else:
+                self.warnings += [*unfilled, *_duplicates(lineage), *_unreadable(lineage)]
+        for plan in self._unfinished.values():
+            plan.finish(self._has_migrated)
 
-def _evolution(lineage: Lineage) -> tuple[list[str], list[str]]:
-    """Compare a machine's newest release with the catalog. Return the changes and the warnings.
+    def _begin(self, plan: Plan) -> None:
+        """Note the data as a class finds them, which ends the plan of the class before it."""
+        name = plan.transition.lineage.name
+        if name in self._unfinished:
+            self._unfinished[name].finish(self._has_migrated)
+        self._unfinished[name] = MachinePlan(plan)
+        self.plans.append(self._unfinished[name])
 
-    The changes are removed and renamed fields. A field that is merely removed from its class keeps
-    its data. They are deleted only if the class also names it in `drops`.
-
-    `entry.removed` has the paths that earlier releases have removed, and whose data remain.
-    `release.dropped` has the paths inside values that `drops` names. `evolution_of` compares
-    one field's types. It lists the paths that are `removed` now, and has `notes` on new kinds of
-    values that the old class cannot read.
-    """
-    entry, release, name = lineage.entry, lineage.newest, lineage.name
-    # The fields to compare. There are none if the version number changes.
-    fields = entry.schema if entry.version == release.version else ()
-    found = [evolution_of(release, field, entry) for field in fields]
-    removed = [path for one in found for path in one.removed]
-
-    # A new version is not compared field by field, but its `drops` delete data all the same.
-    if not fields:
-        stored = {path for pair in entry.schema.items() for path in record_fields(*pair)}
-        removed = sorted(release.dropped.keys() & (stored - entry.removed.keys()))
-
-    removals = [
-        f"deletes {name}.{path}" for path in (*entry.removed, *removed) if path in release.dropped
-    ]
-    removals += [
-        f"removes {name}.{path}; its data stay" for path in removed if path not in release.dropped
-    ]
-
-    unknown_drops = release.dropped.keys() - {*entry.removed, *removed}
-    notes = [
-        f"drops names {path}, but {name} knows no removed field there. It is misspelled, or "
-        "deleted already, or from a release that was rolled back before all nodes had it"
-        for path in sorted(unknown_drops)
-    ]
-    notes += [
-        f"{name}.{field} must stay empty during the rollout: if the running release sets a timer, "
-        "upgraded nodes refuse the machine until it has run. Stop setting them a release earlier"
-        for field in fields
-        if field not in release.schema and is_timers(entry.schema[field])
-    ]
-    removals += [
-        f"renames {renaming} in {name}.{field}"
-        for field, old in entry.labels.items()
-        # Labels map the names of enum members and attributes to what is stored for them, as in
-        # {"PAID": "2"}. We do not compare them for a field that a new version converts.
-        if field not in release.shape.converters or fields
-        for renaming in renamings(old, release.labels.get(field, {}))
-    ]
-
-    return removals, notes + [
-        f"{name}.{note}; the running release cannot read such values, in the rollout or after a "
-        "rollback"
-        for one in found
-        for note in one.notes
-    ]
+    def _migrate(self, lineage: Lineage) -> None:
+        """Bring one machine to its newest class. Raises CommandError if a cluster would refuse."""
+        # `local_entries` derives each step from the current state, so we must apply one before we
+        # take the next.
+        is_filling = False
+        for words in self._machines.local_entries(lineage):
+            action = words[3]  # the words are [command, machine, serial number, action, ...]
+            if action in ("switched", "replace"):  # either puts the next version into effect
+                _raise_level(self._store)
+                plan = cast(Migration, lineage.migration).plan
+                self._begin(plan)
+                self._has_migrated |= plan.transition.runs_migrate
+                if lineage.entry.is_frozen:
+                    self.warnings.append(f"{lineage.name} is read-only while `migrate` runs")
+            elif action == "fill" and not (is_filling or lineage.next):
+                is_filling = True  # ask only once, since the answer may take a pass over all items
+                # A generated default, such as a random id, would differ in every read until it is
+                # stored. `awaits_defaults` says whether an item still lacks one.
+                if lineage.newest.awaits_defaults():
+                    self.warnings.append(
+                        f"{lineage.name} has a new field with a generated default, so reads of old "
+                        "items wait until it is stored. If they may share one value, use "
+                        "`Stored(missing=...)`"
+                    )
+            self._machines.apply(None, words)  # None takes the place of the node
 
 
 def _unfilled(lineage: Lineage) -> Iterator[str]:
@@ -346,20 +318,3 @@ def _explain(
         "If it still changes the data in the same way, give it @raft.version(1). Otherwise keep "
         "the running code too, with @raft.version(2, earlier={1: ...})"
     )
-
-
-def _migration(lineage: Lineage) -> Iterator[str]:
-    """Describe the migration that a machine is about to complete, one line for each step."""
-    new, old = lineage.next or lineage.newest, lineage.releases.get(lineage.version)
-    yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
-    for name, step in new.shape.converters.items():
-        target = f" to {name}, and leaves it empty" if name != step.source else ""
-        yield f"  converts {step.source}{target}"
-    for name in new.shape.drops:
-        yield f"  deletes {name} with all its data"
-    if new.runs_migrate(lineage.version):
-        yield "  runs `migrate`" + (
-            ", and is read-only meanwhile" if lineage.entry.is_frozen else ""
-        )
-    for name in sorted(old.methods.keys() - new.methods.keys()) if old else ():
-        yield f"  removes the command {name}"

@@ -244,7 +244,10 @@ class Player(Engine):
         functions = Functions(host.worker_map)
         offers = functions.scan()
         rollout = HandlerRollout.of(report, functions.definitions)
-        self._send(forecast(host.store, host.machines.versions, offers, rollout))
+        retired = [
+            name for name, one in report["machines"].items() if not any(one["nodes"].values())
+        ]
+        self._send(forecast(host.store, host.machines.versions, offers, rollout, retired))
 
     def answer_state(self) -> None:
         """Send the checksums of all keys in blocks."""

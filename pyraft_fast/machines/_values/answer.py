@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
+from pyraft_fast._commands.pins import pinned_version
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._output.unclaimed import log_failed_call
 from pyraft_fast.errors import HandlerError, NoAnswer
@@ -118,8 +119,11 @@ class Answer(AwaitableCall[R_co]):
                 answer = unpack_plain(answer.data)
             raise WrongAnswer(
                 f"{_name(self.future)} ran, but it returned {answer!r:.100} and is declared to "
-                f"return {self._value_type.title} ({explained(error)}); correct its annotation"
+                f"return {self._value_type.title} ({explained(error)}); {self._advice()}"
             ) from None
+
+    def _advice(self) -> str:
+        return "correct its annotation"
 
 
 class AnswerInRollout(Answer[R_co]):
@@ -135,6 +139,14 @@ class AnswerInRollout(Answer[R_co]):
     def __init__(self, packages: set[str], future: Future, value_type: ValueType) -> None:
         super().__init__(future, value_type)
         self.packages = packages
+
+    def _advice(self) -> str:
+        version = pinned_version(str(self.future.cmd[0])) if self.future.cmd else 0
+        return (
+            f"this caller accepts the answer of version {version} or later. If a later version "
+            "has changed that type, mark the command with its own `since`. Otherwise "
+            f"{super()._advice()}"
+        )
 
     def _adapt(self, error: BaseException) -> None:
         # A HandlerError wraps the exception that the program's code has raised.

@@ -71,7 +71,7 @@ def first_defaults_of(
 def retyped_fields(release: Release, entry: CatalogEntry) -> set[str]:
     """The fields to which a new class of the same version gives an incompatible type.
 
-    That is allowed while they are empty, which `conflicts` checks. Writes to them get TryAgain
+    That is allowed while they are empty, which the plan checks. Writes to them get TryAgain
     until the class is recorded. The result is empty for another version, whose migration checks the
     types, and for a rollback, whose types are not checked.
     """

@@ -10,7 +10,7 @@ from __future__ import annotations
 from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
 from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
 from pyraft_fast.machines._versions.evolution import Evolution
-from pyraft_fast.machines._versions.labels import relabelings, replacements, reuses
+from pyraft_fast.machines._versions.labels import TAGGED, relabelings, replacements, reuses
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import Type, record_fields
 from pyraft_fast.machines._versions.strict_comparison import differences, strict_losses
@@ -95,26 +95,24 @@ def rewritten_strings(release: Release, field: str, entry: CatalogEntry) -> list
     ]
 
 
-def call_losses(release: Release, entry: CatalogEntry) -> list[str]:
-    """The enum members that callers of the stored class send by another number."""
-    problems = []
-    for name in sorted(entry.calls.keys() & release.description.calls.keys()):
-        # Keep the labels that are integers, like PAID's "2". This leaves out others, such as
-        # the positions of parameters, which `timer_losses` checks.
-        old = {
-            path: {member: value for member, value in names.items() if value.lstrip("-").isdigit()}
-            for path, names in entry.calls[name].items()
-        }
-        # If the command does not serve the stored version, its old callers are refused, and
-        # cannot be misread. One example for each command is enough.
-        if release.shape.methods[name].serves(entry.version):
-            problems += relabelings(name, old, release.description.calls[name], "sent")[:1]
-    return problems
+def call_losses(release: Release, command: str, entry: CatalogEntry) -> list[str]:
+    """An enum member that callers of the stored class send by another number, if there is one."""
+    # Keep the labels that are integers, like PAID's "2". This leaves out others, such as the
+    # positions of parameters, which `timer_losses` checks.
+    old = {
+        path: {member: value for member, value in names.items() if value.lstrip("-").isdigit()}
+        for path, names in entry.calls.get(command, {}).items()
+    }
+    return relabelings(command, old, release.description.calls.get(command, {}), "sent")[:1]
 
 
 def timer_losses(release: Release, command: str, entry: CatalogEntry) -> list[str]:
     """Why a class would misread the arguments of the timers that wait for a write."""
-    old = entry.calls.get(command, {})
+    # An argument with a tag is never misread: a type without tags refuses it.
+    old = {
+        path: {name: stored for name, stored in names.items() if stored != TAGGED}
+        for path, names in entry.calls.get(command, {}).items()
+    }
     new = release.description.calls.get(command, {})
     where = f"a timer for {command}"
     problems = relabelings(where, old, new)

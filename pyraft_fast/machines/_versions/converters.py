@@ -36,9 +36,8 @@ from pyraft_fast.machines._values.plain import decode
 from pyraft_fast.machines._values.purpose import ENCODE
 from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._values.walk import records_in
-from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.compatibility import timer_losses
-from pyraft_fast.machines._versions.release import Release
+from pyraft_fast.machines._versions.plan import Plan
 
 
 def converted(
@@ -161,15 +160,16 @@ def _members_in(data: Any) -> Iterator[tuple[Any, str]]:
             yield from _members_in(child)
 
 
-def checked_converter(release: Release, field: str, entry: CatalogEntry) -> FieldMigration:
+def checked_converter(plan: Plan, field: str) -> FieldMigration:
     """The converter of a field, with checks for the mistakes that would lose data in silence."""
+    release = plan.transition.release
     # `written_shape` has the encodings of the cluster's present level.
     converter = release.written_shape.converters[field]
     table = release.tables.get(field)
     decimals = release.machine._work.decimals
     # A timer's arguments have the types of the write that it calls, so it gets its own checks.
     if isinstance(table, TimerTable):
-        function = _checking_timers(converter, table, partial(_reasons_to_convert, release, entry))
+        function = _checking_timers(converter, table, plan)
     else:
         function = _checking_enums(converter, release.view_of(field).form_of(field))
         # If the return annotation is a record, None can only be a mistake.
@@ -180,43 +180,26 @@ def checked_converter(release: Release, field: str, entry: CatalogEntry) -> Fiel
     return converter._replace(function=like_a_command(decimals, function), checked_path=path)
 
 
-def _reasons_to_convert(release: Release, entry: CatalogEntry, command: str) -> list[str]:
-    """Why a write would misread an old timer: its types have changed, or its meaning has.
-
-    A write without any `since` does not serve the old version either. But that is only the default,
-    so there we trust a converter that passes the timer on.
-    """
-    reasons = timer_losses(release, command, entry)
-    method = release.shape.methods.get(command)
-    if method is None or not method.forms:  # it takes no arguments that it could misread
-        return reasons
-    if method.has_own_since and method.since > entry.version:
-        reasons.append(
-            f"a timer waits for {command!r} of version {entry.version}, but that write is marked "
-            f"since={method.since}"
-        )
-    return reasons
-
-
 def _checking_timers(
-    converter: FieldMigration, table: TimerTable, losses_of: Callable[[str], list[str]]
+    converter: FieldMigration, table: TimerTable, plan: Plan
 ) -> Callable[[Any], Any]:
     """Wrap a converter of timers so that it must return calls which their writes accept.
 
-    `losses_of(command)` says why that write would misread old arguments. If there is a reason, the
-    converter must not pass the timer on untouched.
+    If a write would misread old arguments, the converter must not pass its timers on untouched.
     """
-    losses_of = cache(losses_of)
+    transition = plan.transition
+    losses_of = cache(partial(timer_losses, transition.release, entry=transition.old_entry))
 
     @wraps(converter.function)
     def convert(old: Timer) -> Timer:
-        problems = losses_of(old.command)
-        before = deepcopy(old) if problems else None  # the converter may change it in place
+        before = deepcopy(old)  # the converter may change it in place
         new = converter.function(old)
         # By returning an equal copy, the program confirms that the arguments are right as they are.
-        if problems and new is old and new == before:
-            advice = "change its arguments, or return a copy if they are right"
-            raise CommandError(f"{problems[0]}; {advice}")
+        if new is old and new == before:
+            for loss in losses_of(old.command):
+                advice = "change its arguments, or return a copy if they are right"
+                raise CommandError(f"{loss}; {advice}")
+            plan.note_passed_on(old.command)
         return table.checked(new)
 
     return convert

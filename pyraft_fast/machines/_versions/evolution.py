@@ -2,14 +2,8 @@
 
 A field may be removed, because its data stay as those of an unknown field. A type may be widened.
 But if `title` vanishes and `subject` appears, the release must say whether that is a rename, or
-every subject would seem empty. It is refused here if `subject` could hold the titles, or if the
-two names share a word. For all other pairs, the module `renames` only produces a warning.
-
-`compatibility` makes an `Evolution` for one field of a machine. It calls `compare_field` if
-both classes have that field, `bring_back` if only the new one does, and `remove` if only the old
-one does. A loss in a field that has data makes the node refuse the class, except in a *rollback*.
-That is a return to a class of this version whose checksum is in `CatalogEntry.former`. Undoing a
-widening or an addition can look like a loss, and a program must be able to leave a bad release.
+every subject would seem empty. That is a loss if `subject` could hold the titles, or if the two
+names share a word. `plan.possible_renames` asks about all other pairs.
 """
 
 from __future__ import annotations
@@ -55,12 +49,9 @@ class Evolution:
         self._dropped = dropped
         self._advice = AnnotationAdvice(left_behind, stated)
         self.losses: list[str] = []  # why the class cannot use the data, each with its advice
-        self.removed: dict[str, Type] = {}  # by path, for `CatalogEntry.removed`
-        # The new fields of records by path, for `renames`. Those that come back after a removal are
-        # left out, and so are those that `Stored` declares to be new.
-        self.added: dict[str, Type] = {}
-        # New values that the earlier release cannot read. `_tools.replay.forecast` reports them.
-        self.notes: list[str] = []
+        self.removed: dict[str, Type] = {}  # the fields that the class lacks, by path
+        self.added: dict[str, Type] = {}  # the fields of records that only the class has
+        self.notes: dict[str, str] = {}  # new values that the earlier release cannot read
 
     def compare_field(self, name: str, old: Type, new: Type) -> None:
         """Compare a whole field of a machine."""
@@ -70,7 +61,11 @@ class Evolution:
         if is_raw[0] != is_raw[1]:
             self.losses += differences(name, old, new, may_grow=False)
         else:
-            self._compare(name, *aligned(old, new))
+            self.compare(name, old, new)
+
+    def compare(self, where: str, old: Type, new: Type) -> None:
+        """Compare two types, whatever their values are stored in."""
+        self._compare(where, *aligned(old, new))
 
     def _compare(self, where: str, old: Type, new: Type) -> None:
         """Compare the types at the path `where`, and then their parts."""
@@ -91,9 +86,8 @@ class Evolution:
                     gone[0], added[0] if added else "", len(gone) == len(added) == 1
                 )
             )
-            return
-        if added:
-            self.notes.append(f"{where} can be {' | '.join(added)}")
+        elif added:
+            self.notes[where] = f"can be {' | '.join(added)}"
 
         for name in filter(new.__contains__, old):
             if name.startswith("record"):
@@ -142,16 +136,13 @@ class Evolution:
             elif position:
                 self.losses.append(f"{where}{part} is stored, but no longer declared")
             elif part in old:  # without a "?", so the earlier release requires it
-                self.notes.append(f"{where}{part} is left out, though it had no default")
+                self.notes[where + part] = "is left out, though it had no default"
 
         for part, inner in added.items():
+            self.added[where + part] = inner
             if part in heirs:
                 continue
             self.bring_back(where + part, inner)
-            if where + part not in self._left_behind and not is_stated_new(
-                last_name(part), self._stated
-            ):
-                self.added[where + part] = inner
             if part in new:  # without a "?", so it has no default
                 self.losses.append(lacks_default(where + part, inner))
 
@@ -165,10 +156,10 @@ class Evolution:
         caller does not also report it as new, or "".
         """
         path = where + part
+        self.removed[path] = old
         # `drops` says that the data are unwanted, so we need not ask about a rename.
         heirs = [] if path in self._dropped else self._heirs(where, part, old, added)
         if not heirs:
-            self.removed[path] = old
             return ""
 
         brand_new = [heir for heir in heirs if where + heir not in self._left_behind]
@@ -182,14 +173,8 @@ class Evolution:
                 is_ambiguous=removed_count > 1 or len(heirs) > 1,
             )
         )
-        if brand_new:
-            return heir
-
-        # The heir comes back after a removal. Suppose a release replaced `title` by a new
-        # `subject`, and is rolled back. A rollback ignores our loss, so the catalog must learn that
-        # `subject` has left data. And the caller must still check `title` against its old data.
-        self.removed[path] = old
-        return ""
+        # An heir that comes back after a removal must still be checked against its old data.
+        return heir if brand_new else ""
 
     def _heirs(self, where: str, part: str, old: Type, added: Mapping[str, Type]) -> list[str]:
         """Return the new fields that could hold the data of `part`, or else have a similar name.

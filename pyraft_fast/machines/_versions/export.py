@@ -26,24 +26,24 @@ def export(migration: Migration, page_bytes: int) -> Iterator[tuple[str, list[An
 
     Each is a store's name and a flat list of (name, value, deadline) to add to its spare store.
     """
-    plan = migration.plan
-    databases = plan.lineage.transaction.databases
+    transition = migration.transition
+    databases = transition.lineage.transaction.databases
     changes = {change.store_name: change for change in migration.compute_large()}
     converters = {
-        plan.store_name(name): converter for name, converter in migration.conversions.items()
+        transition.store_name(name): converter for name, converter in migration.conversions.items()
     }
 
-    # A converter may move a table, as from `users` to `members`. The plan lists that as a swap with
+    # A converter may move a table, as from `users` to `members`. That is listed as a swap with
     # the empty store of `members`. `sources` says where each store gets its next items:
     # "shop.members" from "shop.users", and "shop.users" from "shop.members", which empties it.
     sources: dict[str, str] = {}
-    for first, other in plan.swaps:
+    for first, other in transition.swaps:
         sources[first], sources[other] = sources.get(other, other), sources.get(first, first)
 
     # This includes the new class's tables, whose views have already created their empty stores.
-    for store in stores_of(databases, plan.lineage.name):
+    for store in stores_of(databases, transition.lineage.name):
         store_name = str(store.number)
-        if store_name in plan.dropped_stores:
+        if store_name in transition.dropped_stores:
             # The switch exchanges it for an empty spare store, which deletes the table.
             yield store_name, []
         elif store_name in changes or store_name in converters or store_name in sources:

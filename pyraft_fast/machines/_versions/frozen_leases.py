@@ -25,7 +25,7 @@ from typing import Any, Final
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._versions.lineage import Job
-from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.transition import Transition
 
 EXTENSION_MS: Final = 1000
 MARGIN_SECONDS: Final = 0.5  # for the next extension to get through the log
@@ -34,7 +34,9 @@ MARGIN_SECONDS: Final = 0.5  # for the next extension to get through the log
 class FrozenLeases:
     """The leases of one migration. `now` is a steady clock, and `submit` logs a step."""
 
-    def __init__(self, plan: Plan, now: Callable[[], float], submit: Callable[..., Job]) -> None:
+    def __init__(
+        self, transition: Transition, now: Callable[[], float], submit: Callable[..., Job]
+    ) -> None:
         self._now = now
         self._submit = submit
         self._covered_until = now()  # the start of the freeze, plus all extensions so far
@@ -43,14 +45,16 @@ class FrozenLeases:
         # The `Leases` tables of the stored version, and those of the new class, in which `migrate`
         # may set the first deadlines.
         self._store_names: set[str] = set()
-        transaction = plan.lineage.transaction
+        transaction = transition.lineage.transaction
         # Below level 10, some nodes may not know the step "extend", so we extend nothing.
         if transaction.current_rules().extends_frozen_leases:
             stored = transaction.databases.enter(ttl_pause.TABLES).data
-            tables = plan.release.tables.values()
-            # `plan.store_name("")` is the prefix of this machine's tables, such as "shop.".
+            tables = transition.release.tables.values()
+            # `transition.store_name("")` is the prefix of this machine's tables, such as "shop.".
             self._store_names = {
-                store_name for store_name in stored if store_name.startswith(plan.store_name(""))
+                store_name
+                for store_name in stored
+                if store_name.startswith(transition.store_name(""))
             }
             self._store_names |= {
                 table.store_name for table in tables if isinstance(table, PausedTtlTable)

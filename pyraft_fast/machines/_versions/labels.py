@@ -33,7 +33,8 @@ Labels = dict[str, dict[str, str]]
 # The label that lists the fields of a record which is used as a key, in their order.
 KEY_FIELDS: Final = "the list of fields"
 FIELD: Final = "the field "  # starts the label of a field in an argument
-# This is advice, not a label. `advice` and `conflicts` recognize it in a loss, to adapt their own.
+TAGGED: Final = "one of several types that look alike"  # the label of a `Tagged` in an argument
+# This is advice, not a label. Messages that find it in a loss add no advice of their own.
 REDECLARE: Final = "declare that member again, and put the new ones after it"
 
 
@@ -82,6 +83,8 @@ def labels(
             here |= _labels_since_level_9(codec)
         if is_argument:
             here |= _argument_labels(codec)
+        if is_argument and not is_legacy:
+            here |= _tag_labels(codec)
         if here:
             found[path] = found.get(path, {}) | here
     return found
@@ -118,6 +121,14 @@ def _argument_labels(codec: Codec) -> dict[str, str]:
         return {"its value": "a number"}
     is_time = isinstance(codec, Scalar) and codec.allows(kinds.DateTimeType, kinds.TimeDeltaType)
     return {"its value": "a time"} if is_time else {}
+
+
+def _tag_labels(codec: Codec) -> dict[str, str]:
+    """Say whether an argument is stored with a tag. As a `Decimal | str`, "1.50" would be text."""
+    if isinstance(codec, Tagged):
+        return {"its data": TAGGED}
+    is_none = isinstance(codec, Scalar) and codec.hint is type(None)  # it shares its union's path
+    return {} if is_none else {"its data": "one type"}
 
 
 def _positions(union: Tagged) -> dict[str, str]:

@@ -27,7 +27,6 @@ from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.compatibility import field_losses
-from pyraft_fast.machines._versions.conflicts import conflict_of
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, Schema
 from pyraft_fast.machines._versions.view_setup import block_retyped_fields, set_up_views
@@ -50,6 +49,7 @@ class Lineage:
         transaction: MachineTransaction,
         machines: list[Machine],
         awaited_by: Callable[[Lineage], str],
+        conflict_of: Callable[[Lineage, Release], str],
         old_logs: OldLogs,
     ) -> None:
         self.transaction = transaction
@@ -60,6 +60,7 @@ class Lineage:
         self.name = self.newest.machine.machine_name
         self.version_key = ("version", self.name)  # wakes callers who wait for a migration
         self.conflict = ""  # why this program cannot use the state; see `examine`
+        self._conflict_of = conflict_of
         self._catalog = transaction.databases.enter(MACHINES).data
         self._single_values = transaction.databases.enter(self.name).data
         # Returns the name of a machine whose migration may fill this new one, or "".
@@ -184,13 +185,14 @@ class Lineage:
         release = self.releases.get(version)
         self.conflict = self._unknown_version_text(version) if version and release is None else ""
         if release is not None:
-            self.conflict = conflict_of(release, self.entry, partial(self._losses, release))
+            self.conflict = self._conflict_of(self, release)
             block_retyped_fields(release, self.entry)
 
-    def _losses(self, release: Release, field: str) -> list[str]:
-        return (
-            field_losses(release, field, self.entry) if self.holds(field, self.entry.schema) else []
-        )
+    def losses(self, release: Release, field: str) -> list[str]:
+        """Why a class of the stored version cannot read a field's data, if it has any."""
+        entry = self.entry
+        matters = field not in entry.schema or self.holds(field, entry.schema)
+        return field_losses(release, field, entry) if matters else []
 
     def _unknown_version_text(self, version: int) -> str:
         known = ", ".join(map(str, self.releases))

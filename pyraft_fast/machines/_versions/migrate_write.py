@@ -40,8 +40,8 @@ from pyraft_fast.machines._state.migrate_signals import MetUnknownFields, Misrea
 from pyraft_fast.machines._versions.conversion import Convert, TableConverter
 from pyraft_fast.machines._versions.converters import like_a_command
 from pyraft_fast.machines._versions.plan import Plan
-from pyraft_fast.machines._versions.result_checks import check_dropped, check_losses, check_timers
 from pyraft_fast.machines._versions.stores import swap
+from pyraft_fast.machines._versions.transition import Transition
 
 
 class FieldConverter(NamedTuple):
@@ -63,10 +63,11 @@ class MigrateWrite:
         converters: dict[str, FieldConverter],
         conversions: dict[str, TableConverter],
     ) -> None:
-        self.plan = plan
-        self.release = plan.release
-        self._lineage = plan.lineage
-        self._transaction = plan.lineage.transaction
+        self._plan = plan
+        self._transition = plan.transition
+        self.release = plan.transition.release
+        self._lineage = plan.transition.lineage
+        self._transaction = self._lineage.transaction
         self._converters = converters
         self._conversions = conversions
 
@@ -78,11 +79,11 @@ class MigrateWrite:
         other machine.
         """
         transaction, fields = self._transaction, self.release.machine._fields
-        self.plan.check()
+        self._plan.check()
         with self._as_new_class(items_max):
             fields.assign(VERSION, self.release.version)
             singles = self._convert_single_values()
-            if self.plan.runs_migrate:
+            if self._transition.runs_migrate:
                 self._call_migrate()
 
             # `held` has the mutable values that `migrate` has fetched. `settle` skips one that
@@ -92,13 +93,9 @@ class MigrateWrite:
             fields.assigned_names.update(fields.held.keys() & singles)
             transaction.settle()
             self._check_size(items_max, is_alone)
-            self._drop_single_values()
-
-            # These can be checked only now, since `migrate` may have replaced what did not fit. The
-            # first two come first because their messages are more helpful: they name a field.
-            check_losses(self.plan)
-            check_timers(self.plan)
-            self.plan.check_not_skipped()
+            self._plan.check(has_migrated=True)
+            for name in self._transition.drops:  # tables are emptied when the switch is applied
+                fields.remove(name)
             self._register_leases()
             transaction.commit()
 
@@ -113,12 +110,6 @@ class MigrateWrite:
             if isinstance(table, PausedTtlTable) and table.store.deadlines and captured is not None:
                 table.capture_registration(captured)
 
-    def _drop_single_values(self) -> None:
-        """Delete those in `drops`. Dropped tables are emptied only when the switch is applied."""
-        check_dropped(self.plan)  # the removals would hide the values that it looks for
-        for name in self.plan.drops:
-            self.release.machine._fields.remove(name)
-
     @contextmanager
     def _as_new_class(self, items_max: int) -> Iterator[None]:
         """Open a write in which the new class sees the converted state, and then put all back."""
@@ -126,11 +117,11 @@ class MigrateWrite:
         views = release.views
         # These fields are stored with a type that does not fit, so `migrate` may replace them but
         # not read them. In `view.misread`, the store's name stands for all items of a table.
-        misread = self.plan.misread_fields()
+        misread = self._transition.misread_fields()
         # The objects that the machine's attributes name now, for `refuse_rebound` to compare.
         bindings = bindings_of(release.machine)
 
-        swap_renamed(self.plan)
+        swap_renamed(self._transition)
         try:
             for name, converter in self._conversions.items():
                 release.tables[name].conversion = converter
@@ -154,7 +145,7 @@ class MigrateWrite:
             transaction.scan_items_max = 0
             for view in views:
                 view.misread.clear()
-            swap_renamed(self.plan)
+            swap_renamed(self._transition)
             # This resets `conversion` and `is_incomplete` to what the catalog says.
             self._lineage.follow_catalog()
             # Refuse a `migrate` that has set a field through the class or `__dict__`, which stores
@@ -174,7 +165,7 @@ class MigrateWrite:
                 values[name] = convert(source, stored)
                 # A `@converts` may move the value to another field, so we remove its source. If the
                 # field is the same, `update` below puts the new value in its place.
-                if name in self.plan.converters:
+                if name in self._transition.converters:
                     fields.remove(source)
         fields.changes.update(values)
         return set(values)
@@ -186,7 +177,7 @@ class MigrateWrite:
         with reporting_errors():
             try:
                 # `migrate` gets the stored version. The check refuses a coroutine as its result.
-                check_finished(migrate(self.plan.old_version))
+                check_finished(migrate(self._transition.old_version))
             finally:
                 if transaction.migrate_signal is not None:
                     raise transaction.migrate_signal
@@ -217,16 +208,16 @@ class MigrateWrite:
             )
 
 
-def swap_renamed(plan: Plan) -> None:
+def swap_renamed(transition: Transition) -> None:
     """Move renamed tables to their new stores, or back again.
 
     A class is refused if two converters name the same field, as source or as target. So there is no
     chain like a -> b, b -> c: the swaps are disjoint, and a second call undoes them. Indexes would
     not match the swapped contents, so we stop them. They are rebuilt when they are next needed.
     """
-    plan.lineage.stop_views()
-    for first, other in plan.swaps:
-        swap(plan.lineage.transaction.databases, first, other)
+    transition.lineage.stop_views()
+    for first, other in transition.swaps:
+        swap(transition.lineage.transaction.databases, first, other)
 
 
 @contextmanager

@@ -32,11 +32,13 @@ from pyraft_fast.machines._versions.frozen_leases import FrozenLeases
 from pyraft_fast.machines._versions.job_context import DECLINED, JobContext, no_job
 from pyraft_fast.machines._versions.lineage import Job
 from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.plan import reasons_in
 from pyraft_fast.machines._versions.problems import Problem
 from pyraft_fast.machines._versions.recording import record
 from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.rendezvous import Phase, Rendezvous
 from pyraft_fast.machines._versions.stores import size_of
+from pyraft_fast.machines._versions.verdicts import Severity
 
 PAGE_CPU_SECONDS: Final = 0.005  # after which we convert no more items for one step
 PAGE_BYTES: Final = 128 * KIB  # of the new values in one step
@@ -83,6 +85,8 @@ class MigrationJob:
             yield from self._switch_while_serving(migration, entry, is_small)
         else:
             yield from self._switch_while_frozen(migration, entry)
+        for reason in reasons_in(migration.plan.verdicts, Severity.UNACCOUNTED):
+            self._context.cluster.host.log_warn(f"{lineage.name} is migrated, although {reason}")
         self._context.cluster.host.log_info(
             f"{lineage.name} has version {release.version} now; "
             f"the snapshot from before is {backup}"
@@ -111,7 +115,6 @@ class MigrationJob:
         self, migration: Migration, entry: CatalogEntry, is_small: bool
     ) -> Job:
         """Send the converted items ahead. The write pipeline then runs `migrate` like a write."""
-        lineage, release = self._lineage, migration.release
         with ExitStack() as stack:
             if not is_small:
                 # Until `close`, each item that a command writes is queued for converting again.
@@ -129,9 +132,9 @@ class MigrationJob:
             yield from self._rendezvous.reach(Phase.PREPARED, convert)
 
             # When the pipeline reaches our step, `Registry.compute_switch` runs this migration.
-            lineage.migration = migration
-            stack.callback(setattr, lineage, "migration", None)
-            yield from self._switch(release, COMPUTED_STEP, *migration.switch_step(entry, is_small))
+            yield from self._switch(
+                migration, COMPUTED_STEP, *migration.switch_step(entry, is_small)
+            )
 
     def _convert_ahead(self, migration: Migration) -> Job:
         """Send converted values until few are left. The switch takes along the rest."""
@@ -178,7 +181,9 @@ class MigrationJob:
             "migration with @converts would keep it writable"
         )
         # Leases cannot be renewed while writes are refused, so we keep extending their deadlines.
-        leases = FrozenLeases(migration.plan, self._context.cluster.loop.time, self._context.submit)
+        leases = FrozenLeases(
+            migration.transition, self._context.cluster.loop.time, self._context.submit
+        )
         yield from self._context.update_entry(is_frozen=True, problem="")
         yield from leases.extend_if_due()
 
@@ -193,13 +198,11 @@ class MigrationJob:
         # Phases are ordered, so this also releases the partners that wait for CONVERTED.
         yield from self._rendezvous.reach(Phase.PREPARED, leases.extend_if_due)
         command_changes: dict[str, Any] = {}  # part of the format, but used only in old logs
-        yield from self._switch(
-            migration.release, MIGRATE, "replace", entry.encode(), command_changes
-        )
+        yield from self._switch(migration, MIGRATE, "replace", entry.encode(), command_changes)
 
-    def _switch(self, release: Release, command: str, action: str, *arguments: Any) -> Job:
+    def _switch(self, migration: Migration, command: str, action: str, *arguments: Any) -> Job:
         """Submit the step that changes the version. Raises TryAgain unless it has done so."""
-        lineage = self._lineage
+        lineage, release = self._lineage, migration.release
         if not self._context.is_shared(release):
             raise TryAgain
         # This lets `pyraft-fast dev` warn if the migration is edited after it has run.
@@ -208,10 +211,12 @@ class MigrationJob:
         # A node that has only just begun to lead holds its reads until `switched`, so that the old
         # class does not refuse those of the new version.
         self.is_switching = True
+        lineage.migration = migration
         try:
             yield from self._context.submit_as(command, action, *arguments)
         finally:
             self.is_switching = False
+            lineage.migration = None
             self._context.cluster.switched()
         if lineage.entry.version != release.version:
             raise TryAgain

@@ -48,7 +48,7 @@ def record(lineage: Lineage, release: Release) -> dict[str, Any]:
         "labels": new.labels,
         "has_own_codecs": not new.is_legacy,
         "complete": complete,
-        "defaults": _encoded_defaults(release),
+        "defaults": _encoded_defaults(release, entry),
     }
 
     if entry.version == release.version:  # no rollback leads back across a migration
@@ -130,12 +130,15 @@ def _description_to_record(release: Release) -> Description:
     return release.current if release.rules.has_own_codecs else release.description
 
 
-def _encoded_defaults(release: Release) -> dict[str, bytes]:
+def _encoded_defaults(release: Release, entry: CatalogEntry) -> dict[str, bytes]:
     """Return the defaults of the single values. A record among them gains any field it lacks."""
     fields, rules = release.machine._fields, release.rules
+    # A field that the migration drops begins anew, with the class's own default.
+    replaced, own = replaced_fields(release, entry), release.written_shape.defaults
+    defaults = fields.defaults | {name: own[name] for name in replaced if name in own}
     return {
         name: packb(rules.writer_of(fields.forms[name]).completed(stored))
-        for name, stored in fields.defaults.items()
+        for name, stored in defaults.items()
     }
 
 

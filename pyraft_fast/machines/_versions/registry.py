@@ -10,7 +10,7 @@ Machines are registered with `add`. `attach` follows when the node starts servin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import MACHINES
@@ -27,17 +27,18 @@ from pyraft_fast._commands.upgrades import (
 )
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
-from pyraft_fast.machines._versions import advice, catalog
+from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.default_writer import DefaultWriter
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.job_context import JobContext
 from pyraft_fast.machines._versions.lineage import Lineage, OldLogs
 from pyraft_fast.machines._versions.local import local_entries
 from pyraft_fast.machines._versions.outlines import Outlines
-from pyraft_fast.machines._versions.renames import early_drop_warnings, open_questions
+from pyraft_fast.machines._versions.plan import Plan, keeping_name, possible_renames, reasons_in
 from pyraft_fast.machines._versions.status import VersionStatus
 from pyraft_fast.machines._versions.steps import MigrationSteps, Step
 from pyraft_fast.machines._versions.timer_reads import TimerReader
+from pyraft_fast.machines._versions.verdicts import Severity, Verdict
 
 # The machines that a node adds by itself, while it needs them.
 INTERNAL_MACHINES: Final = ("leader-tasks",)
@@ -131,25 +132,45 @@ class Registry(MachineVersions):
                 machines.append(name)
         return machines
 
-    def warnings(self) -> list[str]:
-        """Return texts for the node's log: stored machines without a class, and likely mistakes."""
+    def unclaimed(self) -> list[str]:
+        """Return the machines that have data, but no class in this program."""
         databases = self._transaction.databases
-        unclaimed = (
-            databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*INTERNAL_MACHINES}
-        )
-        warnings = [
-            advice.unclaimed(name)
-            for name in sorted(unclaimed)
+        names = databases.enter(MACHINES).data.keys() - {*self.lineages, *INTERNAL_MACHINES}
+        return [
+            name
+            for name in sorted(names)
             if any(store.data for store in catalog.stores_of(databases, name))
         ]
-        for lineage in self.lineages.values():
-            warnings += advice.warnings(lineage)
-            warnings += early_drop_warnings(lineage)
-        return warnings
+
+    def warnings(self) -> list[str]:
+        """Return texts for the node's log: stored machines without a class, and likely mistakes."""
+        warnings = [
+            f"this node holds the state of a machine {name!r}, which this program does not have; "
+            f"if its class was renamed, {keeping_name(name)}"
+            for name in self.unclaimed()
+        ]
+        for name, lineage in self.lineages.items():
+            if lineage.newest.version == 1 and "migrate" in vars(lineage.newest.shape.kind):
+                warnings.append(
+                    f"{name}.migrate never runs, because its class has version 1; give it a higher "
+                    "one, or fill a new machine from the `migrate` of another"
+                )
+        plans = [*self._plans(self.lineages.values())]
+        verdicts = [verdict for plan in plans for verdict in plan.verdicts]
+        verdicts += [one for one in _renames_in(plans) if one.severity is Severity.WARNING]
+        return warnings + reasons_in(verdicts, Severity.WARNING, Severity.UNACCOUNTED)
 
     def questions(self) -> list[str]:
         """Return a message if the release removes and adds fields, which may be a rename."""
-        return open_questions(self._transaction.databases, self.lineages)
+        changed = [one for one in self.lineages.values() if one.newest.schema != one.entry.schema]
+        return reasons_in(_renames_in(self._plans(changed)), Severity.UNACCOUNTED)
+
+    def _plans(self, lineages: Iterable[Lineage]) -> Iterator[Plan]:
+        """The plan of each class that is about to take over, unless it is refused anyway."""
+        for lineage in lineages:
+            in_charge = None if lineage.conflict else lineage.releases.get(lineage.active)
+            if release := lineage.next or in_charge:
+                yield Plan(lineage, release)
 
     def awaited_by(self, lineage: Lineage) -> str:
         """Return the machine for whose migration a new machine must wait, or "".
@@ -346,7 +367,8 @@ class Registry(MachineVersions):
     # Reports
 
     def standing(self) -> dict[str, str]:
-        return self._status().info_fields(self.conflicts())
+        unclaimed = {"machines_unclaimed": ", ".join(self.unclaimed())}
+        return self._status().info_fields(self.conflicts()) | unclaimed
 
     def summaries(self) -> list[dict[str, Any]]:
         return self._status().summaries()
@@ -356,3 +378,13 @@ class Registry(MachineVersions):
 
     def _status(self) -> VersionStatus:
         return VersionStatus(self._transaction.databases, self.lineages, self._drivers)
+
+
+def _renames_in(plans: Iterable[Plan]) -> list[Verdict]:
+    """Ask about renames, where no `migrate` has yet to run that may copy the data."""
+    program = {
+        plan.transition.lineage.name: plan.verdicts
+        for plan in plans
+        if not (plan.transition.runs_migrate or plan.transition.lineage.awaited())
+    }
+    return [*possible_renames(program)]

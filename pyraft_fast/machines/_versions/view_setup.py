@@ -23,6 +23,7 @@ from pyraft_fast.machines._versions.carry_over import (
     retyped_fields,
 )
 from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.first_defaults import FirstDefaults
 from pyraft_fast.machines._versions.release import Release
@@ -75,8 +76,11 @@ def _kept_defaults(release: Release, entry: CatalogEntry) -> dict[str, Any]:
     defaults = entry.defaults
     if not defaults:
         return {}
-    # A field that the class converts, drops or cannot read does not keep its recorded default.
+    # A field that the class converts or cannot read does not keep its recorded default. One that
+    # it drops does until the switch, since `migrate` may copy its value.
+    dropped = {*release.shape.drops} & release.schema.keys() & entry.schema.keys()
     names = kept_fields(release, entry)
+    names |= {name for name in dropped if not field_losses(release, name, entry)}
     return {name: unpackb(default) for name, default in defaults.items() if name in names}
 
 

@@ -20,7 +20,10 @@ def test_a_migration_that_drops_a_field_of_a_record_says_so() -> None:
     old = account(("fax", str, ""))
     new = release(holding(old, old(1, "555")), {"t": dict[str, account()]}, drops=["t[].fax"])
     found = forecast(new.store, new.versions, {})
-    assert "deletes m.t[].fax" in found["changes"]
+    assert found["changes"][:2] == [
+        "m: version 1 -> 2",
+        '  t[].fax   deleted   1 item, such as "555"',
+    ]
     assert found["warnings"] == found["refused"] == []
 
 
@@ -29,7 +32,7 @@ def test_a_member_that_gets_another_name_is_listed() -> None:
     old, new = Enum("State", "BOOKED CANCELED"), Enum("State", "BOOKED ARRIVED CANCELLED")
     bench = Bench(machine({"t": dict[str, new]}), before=holding(old, old.CANCELED))
     changes = forecast(bench.store, bench.versions, {})["changes"]
-    assert "renames CANCELED to ARRIVED in m.t" in changes
+    assert "has other names   CANCELED to ARRIVED" in changes[1]
 
 
 def test_a_generated_default_that_holds_up_reads_is_announced() -> None:
@@ -62,8 +65,8 @@ def test_an_argument_that_would_become_another_member_is_reported(since, count) 
     before = Bench(renting("VIOLIN CELLO")).migrate()
     bench = Bench(renting("VIOLIN VIOLA CELLO", since, version=2), before=before)
     logged = bench.versions.warnings()
-    for warnings in logged, forecast(bench.store, bench.versions, {})["warnings"]:
-        assert "".join(warnings).count("has CELLO sent as 2, but declared as 3") == count
+    for texts in logged, forecast(bench.store, bench.versions, {})["refused"]:
+        assert "".join(texts).count("has CELLO sent as 2, but declared as 3") == count
 
 
 def test_a_filling_that_has_not_ended_is_announced() -> None:

@@ -597,7 +597,9 @@ def test_a_converter_cannot_overlook_a_timer_that_would_be_misread() -> None:
 
 
 @pytest.mark.parametrize("is_marked", [False, True])
-def test_a_converter_cannot_overlook_a_timer_whose_write_has_a_new_since(is_marked) -> None:
+def test_the_check_asks_about_a_passed_timer_whose_write_has_a_new_since(is_marked) -> None:
+    """A node runs that migration, since the new `since` may concern only the write's answer."""
+
     def converted(step):
         step = converts("timers")(typed(step, old=Timer))
         return timed(int, {"step": step}, 2 if is_marked else 0, version=2, earlier=[first])
@@ -605,10 +607,9 @@ def test_a_converter_cannot_overlook_a_timer_whose_write_has_a_new_since(is_mark
     with Cluster(first := timed(int), nodes=1) as cluster:
         cluster[first].plan(25)
         second = converted(lambda old: old)
-        if is_marked:
-            with pytest.raises(CommandError, match=r"marked since=2.*return a copy"):
-                cluster.upgrade(second)
-            second = converted(lambda old: replace(old))
+        refused = "".join(cluster.plan(second)["refused"])
+        assert ("marked since=2" in refused and "return a copy" in refused) == is_marked
+        assert cluster.plan(converted(lambda old: replace(old)))["refused"] == []
         cluster.upgrade(second)
         cluster.pass_time(101)
         assert cluster[second].get() == ["25"]

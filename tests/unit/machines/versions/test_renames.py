@@ -48,7 +48,8 @@ def blog() -> Bench:
 @pytest.mark.parametrize("kinds", [(Smaller, Comments), (Comments, Smaller), (Comments,)])
 def test_a_field_that_moves_to_another_machine_fails_the_check(blog, kinds):
     (question,) = refusals(blog, *kinds)
-    assert "removes blog.comments and adds comments.comments" in question
+    removed = "blog.comments" if Smaller in kinds else "blog"
+    assert f"removes {removed} and adds comments.comments" in question
     assert '`comments: Annotated[..., Stored(name="comments")]`' in question
 
 
@@ -93,4 +94,4 @@ def test_the_names_and_types_of_a_records_fields_do_not_matter():
     assert "removes m.t[].euros and adds m.t[].cents" in question
     assert not refusals(run, machine({"t": dict[str, stated]}))
     assert not refusals(run, machine({"t": dict[str, new]}, drops=["t[].euros"]))
-    assert not refusals(Bench(second, before=run).migrate(), first), "a rollback is not asked"
+    assert not refusals(Bench(second, before=run).migrate(), first), "euros get their data back"

@@ -8,7 +8,6 @@ import pytest
 
 from pyraft_fast import Stored, Timers, converts, write
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._versions.advice import unconverted
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account
 
@@ -102,7 +101,7 @@ def test_the_source_of_a_move_needs_no_converter_of_its_own() -> None:
 
     body = {"convert": converts("b", source="a")(staticmethod(convert))}
     second = machine({"a": dict[str, kind], "b": dict[str, kind]}, body, version=2)
-    assert [*unconverted(Bench(second).lineage.newest)] == []
+    assert Bench(second).versions.warnings() == []
 
 
 def test_their_timers_neither_pass_a_migration_nor_get_other_parameters() -> None:

@@ -1,0 +1,197 @@
+"""Adds real values to the verdicts on one class, and words them as a table.
+
+seats: version 1 -> 2
+  seats[].price   converted        503 items, such as 9.5 -> 950
+  seats[].owner   no longer read   503 items, such as "ann"
+  seats[].buyer   new              starts as null
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from pyraft_fast._base.serialization import unpackb
+from pyraft_fast._tools.replay.survey import FieldData, Tally, survey
+from pyraft_fast.machines._values.plain import decode
+from pyraft_fast.machines._versions.catalog import stores_of
+from pyraft_fast.machines._versions.plan import Plan
+from pyraft_fast.machines._versions.schema import TABLE, field_of_path, record_fields
+from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict
+
+
+class Row(NamedTuple):
+    """A verdict, with the number of items that it concerns and a few words about their values."""
+
+    verdict: Verdict
+    items: int = 0
+    detail: str = ""
+
+
+class MachinePlan:
+    """Make this before a class takes over the copy of the data, and `finish` it afterwards."""
+
+    def __init__(self, plan: Plan) -> None:
+        self._plan = plan
+        self._transition = transition = plan.transition
+        self.machine = transition.lineage.name
+        self.rows: list[Row] = []
+        self._has_secrets = bool(transition.old_entry.secrets) or any(
+            form.traits.has_secrets
+            for release in transition.lineage.releases.values()
+            for form in release.shape.forms
+        )
+        self._old_stores = self._stores()
+
+    def _stores(self) -> dict[Any, dict[str, Any]]:
+        """Copy the machine's stores, by name. The values are immutable, and so are shared."""
+        databases = self._transition.lineage.transaction.databases
+        return {one.number: dict(one.data.pairs()) for one in stores_of(databases, self.machine)}
+
+    def finish(self, has_migrated: bool) -> None:
+        """Set `rows`. `has_migrated` says that the `migrate` of any machine has run meanwhile."""
+        verdicts = {verdict.path: verdict for verdict in self._plan.verdicts}
+        fields = {field_of_path(path) for path in verdicts if verdicts[path].fate is not Fate.KEPT}
+        stores = self._stores() if fields else {}
+        tallies: dict[str, Tally] = {}
+        for field in sorted(name for name in fields if name.isidentifier()):
+            found = self._survey(field, stores)
+            tallies |= found
+            if field in verdicts and verdicts[field].fate in (Fate.CONVERTED, Fate.MIGRATED):
+                verdicts |= self._rewritten_paths(field, verdicts, found)
+        self.rows = [
+            self._row(verdicts[path], tallies.get(path, Tally()), has_migrated)
+            for path in sorted(verdicts, key=lambda path: (path.endswith("()"), path))
+        ]
+        self._old_stores = {}
+
+    def _survey(self, field: str, stores: Mapping[Any, Mapping[str, Any]]) -> dict[str, Tally]:
+        release, entry = self._transition.release, self._transition.old_entry
+        converter = self._transition.converters.get(field)
+        source = converter.source if converter else field
+        new_type = release.schema.get(field, {})
+        old_type = entry.schema_with_removed.get(source, new_type)
+
+        def items_in(stores: Mapping[Any, Any], name: str, is_table: bool, default: Any) -> Any:
+            if is_table:
+                return stores.get(self._transition.store_name(name), {})
+            stored = stores.get(self.machine, {}).get(name, default)
+            return {} if stored is None else {field: stored}
+
+        # A single value that no write has assigned reads as its default.
+        old_default = unpackb(entry.defaults[source]) if source in entry.defaults else None
+        new_default = release.machine._fields.defaults.get(field)
+        old = FieldData(
+            old_type, items_in(self._old_stores, source, TABLE in old_type, old_default)
+        )
+        new = FieldData(new_type, items_in(stores, field, TABLE in new_type, new_default))
+
+        start = field + "[]" * (TABLE in new_type)
+        constants = release.description.defaults.get(field, {})
+        defaults = {start + path: decode(default) for path, default in constants.items()}
+        if new_default is not None:
+            values = FieldData(new_type, {field: new_default}).values_of(field, field)
+            defaults[field] = values[field][0]
+        return survey(field, old, new, defaults, self._has_secrets)
+
+    def _rewritten_paths(
+        self, field: str, verdicts: Mapping[str, Verdict], tallies: Mapping[str, Tally]
+    ) -> dict[str, Verdict]:
+        """The verdicts on the paths inside a field, by what the program's code has done to them."""
+        declared = record_fields(field, self._transition.release.schema[field])
+        found = {}
+        for path in declared | {path for path in tallies if "." in path and path[-1] != "]"}:
+            tally = tallies.get(path, Tally())
+            if path in verdicts and verdicts[path].fate is not Fate.KEPT:
+                continue
+            if tally.changed or (tally.after and not tally.before):
+                found[path] = Verdict(path, verdicts[field].fate)
+            elif tally.before and not tally.after:
+                found[path] = Verdict(path, Fate.DELETED)
+            elif path in declared:
+                found[path] = Verdict(path, Fate.KEPT)
+        return found
+
+    def _row(self, verdict: Verdict, tally: Tally, has_migrated: bool) -> Row:
+        path, fate = verdict.path, verdict.fate
+        if fate is Fate.NEW and tally.before:
+            return self._occupied(verdict, tally)
+        if fate is Fate.NEW and has_migrated and tally.is_filled:
+            verdict = verdict._replace(fate=Fate.MIGRATED, declaration="")
+        elif fate is Fate.NEW:
+            return Row(verdict, 0, f"starts as {tally.new_example}" if tally.after else "")
+
+        if fate is Fate.DELETED and "." in path and not (tally.before or verdict.reasons):
+            reason = (
+                f"drops names {path}, but no item of {self.machine} has that field. It is "
+                "misspelled, or deleted already"
+            )
+            return Row(verdict._replace(severity=Severity.NOTE, reasons=[reason]))
+        if fate is Fate.CHANGED:
+            return Row(verdict, 0, f"callers of version {self._transition.old_version} are refused")
+        if fate is Fate.KEPT:
+            return Row(verdict)
+        if verdict.reasons and verdict.severity is Severity.NONE:
+            return Row(verdict, tally.before, ", ".join(verdict.reasons))
+        if verdict.fate in (Fate.CONVERTED, Fate.MIGRATED):
+            if record_fields(path, self._transition.release.schema.get(path, {})):
+                count = tally.changed or tally.after
+                return Row(verdict, count, _items(count))  # its records' fields have the examples
+            if tally.changed:
+                return _counted(verdict, tally.changed, tally.change_example)
+            return _counted(verdict, tally.after, tally.new_example)
+        return _counted(verdict, tally.before, tally.old_example)
+
+    def _occupied(self, verdict: Verdict, tally: Tally) -> Row:
+        """The row of a new field under whose name there are values already."""
+        path = verdict.path
+        detail = f"{_items(tally.before)} with a value already, such as {tally.old_example}"
+        reason = (
+            f"{self.machine}.{path} is new, but there are {detail}. They are from a release that "
+            "only some nodes have had, or from keys that a caller has added. To delete them, "
+            f"first deploy a release that lacks the field and has drops=[{path!r}]"
+        )
+        severity = max(verdict.severity, Severity.NOTE)
+        verdict = verdict._replace(severity=severity, reasons=[*verdict.reasons, reason])
+        return Row(verdict, tally.before, detail)
+
+    @property
+    def verdicts(self) -> list[Verdict]:
+        return [row.verdict for row in self.rows]
+
+    def lines(self) -> Iterator[str]:
+        """The table of all that is not kept as it is."""
+        old, new = self._transition.old_version, self._transition.release.version
+        rows = [row for row in self.rows if row.verdict.path and row.verdict.fate is not Fate.KEPT]
+        if not old:
+            yield f"{self.machine}: starts at version {new}"
+            rows = [row for row in rows if row.items]
+        elif self._transition.is_migration:
+            yield f"{self.machine}: version {old} -> {new}"
+        elif rows:
+            yield f"{self.machine}: version {new}"
+        path_width = max((len(row.verdict.path) for row in rows), default=0)
+        fate_width = max((len(row.verdict.fate.value) for row in rows), default=0)
+        for (path, fate, *_), _, detail in rows:
+            yield f"  {path:{path_width}}   {fate.value:{fate_width}}   {detail}".rstrip()
+
+    def as_data(self) -> dict[str, Any]:
+        """The plan for JSON, including the paths that are kept."""
+        return {
+            "machine": self.machine,
+            "from": self._transition.old_version,
+            "to": self._transition.release.version,
+            "verdicts": {
+                verdict.path: {"fate": verdict.fate.value, "items": items, "detail": detail}
+                for verdict, items, detail in self.rows
+                if verdict.path
+            },
+        }
+
+
+def _counted(verdict: Verdict, count: int, example: str) -> Row:
+    return Row(verdict, count, f"{_items(count)}, such as {example}" if count else "")
+
+
+def _items(count: int) -> str:
+    return "1 item" if count == 1 else f"{count:,} items"

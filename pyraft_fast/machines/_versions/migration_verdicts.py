@@ -1,0 +1,305 @@
+"""The verdicts on a migration's converters, `drops` and `migrate`, and on those that it lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pyraft_fast._commands.state.timer_holds import hold_name, holds_of
+from pyraft_fast.machines._classes.converts import unclaimed_fields
+from pyraft_fast.machines._classes.state_fields import VERSION
+from pyraft_fast.machines._state.containers import DefaultTable
+from pyraft_fast.machines._state.store_view import StoreView
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._versions.catalog import stores_of
+from pyraft_fast.machines._versions.evolution import key_losses
+from pyraft_fast.machines._versions.field_verdicts import with_remedy
+from pyraft_fast.machines._versions.labels import labels, relabelings, reuses
+from pyraft_fast.machines._versions.schema import TABLE, record_fields, stored_type
+from pyraft_fast.machines._versions.strict_comparison import strict_losses
+from pyraft_fast.machines._versions.transition import Transition, is_assigned
+from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict, refused, warned
+
+
+def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
+    """Yield the verdicts on the fields that are converted or dropped, or ought to be."""
+    release, entry = transition.release, transition.old_entry
+    for field in entry.converting:
+        # A conversion from an old log can go on only if the class still has its converter.
+        if not (transition.is_migration or entry.is_computed or field in release.shape.converters):
+            yield refused(field, f"{field} is still being converted")
+    if not transition.is_migration:
+        return
+
+    yield from _source(transition)
+    yield from _unconverted(transition)
+    yield from _undone(transition, is_final)
+    for field, converter in transition.converters.items():
+        # While `migrate` runs, a moved table is in its new place, and has been judged before.
+        reasons = [] if is_final else [*_converter_reasons(transition, field)]
+        yield refused(field, *reasons) if reasons else Verdict(field, Fate.CONVERTED)
+        if converter.source != field:
+            yield Verdict(converter.source, Fate.MOVED, reasons=[f"to {field}"])
+    for field in transition.drops:
+        reasons = [*_drop_reasons(transition, field)]
+        yield (
+            refused(field, *reasons, fate=Fate.DELETED) if reasons else Verdict(field, Fate.DELETED)
+        )
+
+
+def _source(transition: Transition) -> Iterator[Verdict]:
+    """A migration starts only from a version that `earlier` names, or else from the one before.
+
+    With `version=3, earlier=[V1]`, the converters are meant for version 1. The data of version 2
+    may have been through them already.
+    """
+    lineage, release, version = transition.lineage, transition.release, transition.old_version
+    named = [cls.machine_version or 1 for cls in release.shape.kind.machine_earlier]
+    if version not in named and version != release.version - 1:
+        yield refused(
+            "",
+            f"this program lacks version {release.version - 1}; deploy that first, or "
+            "name the class of the stored version in earlier=[...]",
+        )
+    elif named and version not in lineage.releases:
+        yield refused(
+            "",
+            f"the data have version {version}, but this migration starts from version "
+            f"{max(named)}. Name the class of version {version} in earlier=[...], and leave out "
+            "the converters, `migrate` and `drops` that have run already",
+        )
+    elif lineage.newest.repeats_migrate:
+        yield warned(
+            "",
+            Fate.MIGRATED,
+            f"{lineage.name} inherits `migrate` through a mixin, so it runs again for version "
+            f"{lineage.newest.version}; if it must not, override it",
+        )
+    elif version not in lineage.releases:
+        yield warned(
+            "",
+            Fate.MIGRATED,
+            f"{lineage.name} has version {version}, whose class this program lacks. Make sure that "
+            f"version {release.version} still has all of its converters and its `migrate`",
+        )
+
+
+def compare_skipped(transition: Transition, is_final: bool) -> Iterator[Verdict]:
+    """Refuse a migration if nothing shows that its class was written for the stored data.
+
+    After the switch, programs delete the old class and their converters. If an older backup then
+    meets that class, its 100 euros would become 100 cents. A `migrate` or a `drops` may have
+    outlived the converters, so it does not show that the migration is whole.
+
+    Without the old class, we therefore ask for code that names a stored field: a converter, or the
+    drop of a whole field, which published manuals show without `earlier`.
+    """
+    lineage, version = transition.lineage, transition.old_version
+    if not (is_final and transition.is_migration) or version in lineage.releases:
+        return
+    if transition.converters or any(
+        name in transition.old_entry.schema or transition.has_data(name)
+        for name in transition.drops
+    ):
+        return
+    # A machine that has stored only its version has no data to misread. `dict.keys` bypasses the
+    # store's own iteration, which would record a use of all keys.
+    stores = stores_of(lineage.transaction.databases, lineage.name)
+    if any(name != VERSION for store in stores for name in dict.keys(store.data)):
+        yield refused(
+            "",
+            f"the data have version {version}, but this program has neither that class nor a "
+            f"converter. Deploy the release that introduced version {transition.release.version} "
+            "first. If the data need no converter, name the old class in earlier=[...]",
+        )
+
+
+def _unconverted(transition: Transition) -> Iterator[Verdict]:
+    """Yield the fields that are kept, although the program seems to want them converted."""
+    shape = transition.release.shape
+    # A `@converts` is unclaimed if it is outside the class, or hidden by a decorator or a method.
+    unclaimed = unclaimed_fields(shape.kind)
+    # `classes` lists the record classes in a type, with the outermost first. If `Order.price` now
+    # means cents in `orders`, it probably does so in `archive` too.
+    forms = shape.value_forms
+    converted = {forms[name].classes[0]: name for name in shape.converters if forms[name].classes}
+    kept = transition.kept_fields()
+    for field in sorted(forms.keys() - transition.migrated):
+        attribute = shape.attribute(field)
+        if attribute in unclaimed and field in kept:
+            yield refused(
+                field,
+                f"the converter for {attribute} would not run: put it into the body of "
+                f"{shape.kind.__name__}, with no decorator above @converts, and give it a name "
+                "that no other converter has",
+            )
+        for cls in filter(converted.__contains__, forms[field].classes):
+            yield warned(
+                field,
+                Fate.KEPT if field in kept else Fate.NEW,
+                f"{transition.lineage.name}.{field} has no converter, but holds {cls.__name__} "
+                f"like {converted[cls]}; if its meaning has changed, write a "
+                f"@converts({attribute!r}) too",
+            )
+
+
+def _undone(transition: Transition, is_final: bool) -> Iterator[Verdict]:
+    """A class that inherits from an older version must convert what was converted since then.
+
+    class V2(V1, earlier=[V1])    turns euros into cents
+    class V3(V1, earlier=[V2])    means euros, so it must turn them back
+    class V4(V2, earlier=[V3])    means cents, but what it inherits does not run again
+    """
+    release, version = transition.release, transition.old_version
+    chain = [one for one in transition.lineage.releases.values() if one.version <= version]
+    bases = [one for one in chain if issubclass(release.shape.kind, one.shape.kind)]
+    if not bases:
+        return
+    base = bases[-1]
+    since = [one for one in chain if one.version > base.version]
+    fields = {field for one in since for field in one.shape.converters}
+    # We cannot see what a `migrate` has changed. It may have undone all that the base has done.
+    has_migrate = any(one.runs_migrate(one.version - 1) for one in since)
+    if has_migrate:
+        fields |= base.shape.converters.keys()
+
+    for field in sorted(filter(transition.holds, fields - transition.migrated)):
+        if transition.runs_migrate and (not is_final or transition.written_names(field)):
+            continue
+        yield refused(
+            field,
+            f"version {version} has converted {field} since the class that this one inherits "
+            "from, whose converter does not run again; give this class its own "
+            f"@converts({release.shape.attribute(field)!r})",
+        )
+    if has_migrate and not transition.runs_migrate:
+        # The converters and `drops` of a step back may be all that it needs.
+        severity = Severity.UNACCOUNTED if transition.migrated else Severity.REFUSED
+        reason = (
+            f"a `migrate` has changed the data since version {base.version}, from which this class "
+            "inherits. Give this class a `migrate` that changes them back, or an empty one if they "
+            "need no change. To repeat an inherited one, call `super().migrate(version)` there"
+        )
+        yield Verdict("", Fate.MISREAD, severity, [reason])
+
+
+def _converter_reasons(transition: Transition, name: str) -> Iterator[str]:
+    """Yield why a converter would misread its field's values or keys, or overwrite others."""
+    release, entry = transition.release, transition.old_entry
+    converter = transition.converters[name]
+    source = converter.source
+    # A release on only some nodes may have filled a field, and states of release 0.2 have no
+    # schema. With no type to compare, only the checks of each converted value apply.
+    is_unrecorded = source == name and name not in entry.removed and transition.has_data(name)
+    if source in entry.schema:
+        for loss in _converter_losses(transition, name):
+            yield f"{converter.function.__name__} does not fit the data: {loss}"
+        # A key is stored as text, which no converter sees. As an `int | str`, 7 comes back as "7".
+        old = entry.schema[source]
+        if name in release.tables and TABLE in old and transition.holds(source):
+            for loss in key_losses(name, old, release.schema[name]):
+                yield with_remedy(loss, release, name, old)
+    elif entry.schema and not is_unrecorded:
+        yield f"version {transition.old_version} has no field {source!r} to convert"
+
+    if source != name and transition.has_data(name):
+        yield (
+            f"converting {source} would overwrite the data in {name}; "
+            "empty that field first, or give the new one another name"
+        )
+    if source != name and name in release.tables:
+        yield from _moved_holds(
+            transition, transition.store_name(source), transition.store_name(name)
+        )
+
+
+def _moved_holds(transition: Transition, source: str, target: str) -> Iterator[str]:
+    """Refuse to move a held timer. Its hold names the old field, so the timer would run."""
+    databases = transition.lineage.transaction.databases
+    for hold in holds_of(databases):
+        key = hold.removeprefix(hold_name(source, ""))
+        if key != hold and key in databases.enter(source).data:
+            yield (
+                f"the timer {key!r} is held in {source}, but would run in {target}. Hold "
+                "all timers with RAFT.TIMER HOLD, release this one, and hold it again "
+                "after the migration"
+            )
+
+
+def _converter_losses(transition: Transition, name: str) -> list[str]:
+    """Why the type of a converter's parameter cannot take the stored values."""
+    release, entry = transition.release, transition.old_entry
+    source, description = transition.converters[name].source, release.description
+    is_table = name in release.tables
+
+    # Describe the field as the converter reads it: its parameter's type, under the new class's
+    # keys. The catalog may still describe types as release 0.8 does. Its shape
+    # then has that release's codecs, so that the two can be compared.
+    parameter = description.shape.converters[name].old
+    taken = stored_type(parameter, description.is_legacy)
+    names = labels(parameter.codec, "[]" if is_table else "", description.is_legacy)
+    if is_table:
+        taken = {TABLE: {**release.schema[name][TABLE], "[]": taken}}
+        own = release.labels.get(name, {})
+        names |= {path: label for path, label in own.items() if path.startswith(".keys()")}
+
+    # This comparison is strict: the parameter may be wider, but may lack no recorded field.
+    problems = strict_losses(source, entry.schema[source], taken)
+    # Records may still hold fields that an earlier release removed. A converter would lose
+    # those in silence, so it must take them, or the class must drop them.
+    for path in sorted(entry.removed.keys() - record_fields(source, taken)):
+        inner = path.removeprefix(source)
+        # The "." or "[" selects the paths inside `source`. `drops` names them under the target
+        # field: if `users` becomes `people`, "users[].phone" is dropped as "people[].phone".
+        if inner.startswith((".", "[")) and name + inner not in release.dropped:
+            problems.append(
+                f"{path} is stored, but its parameter's type lacks it; declare it there, "
+                f"or delete it with drops=[{name + inner!r}]"
+            )
+    # Even if the types fit, an enum member may have another number now, or have taken the
+    # number of one that was rolled back.
+    problems = problems or relabelings(source, entry.labels.get(source, {}), names)
+    return problems or reuses(source, entry.withdrawn_from(source), names)
+
+
+def _drop_reasons(transition: Transition, name: str) -> Iterator[str]:
+    """Yield why a drop would delete nothing, or far more than its author seems to mean."""
+    release, schema = transition.release, transition.old_entry.schema
+    # With `subject` stored as "title", drops=["subject"] would match no data. We allow it if the
+    # state also has a field whose stored name is "subject".
+    for stored, attribute in release.shape.stated.items():
+        if attribute == name and attribute != stored and attribute not in schema:
+            yield f"drops takes stored names, and {attribute} is {stored!r} there"
+
+    # Suppose `users` is still declared, and its records have only lost `phone`. An author who
+    # writes drops=["users"] then probably means "users[].phone", and would lose all users.
+    if transition.holds(name):
+        old = record_fields(name, schema[name])
+        new = record_fields(name, release.schema.get(name, {}))
+        if old - new and old & new:
+            yield (
+                f"drops=[{name!r}] would delete all of {name}, not just {min(old - new)}. "
+                f"Write drops=[{min(old - new)!r}] instead"
+            )
+
+    if name in release.schema and transition.runs_migrate:
+        view, attribute = release.view_of(name), release.shape.attribute(name)
+        written = transition.written_names(name) & view.changes.keys()
+        if any(_has_new_data(view, key) for key in written):
+            advice = f", and call self.{attribute}.clear() first" * (name in release.tables)
+            yield (
+                f"`migrate` stores values in {attribute}, which drops=[{name!r}] deletes "
+                f"afterwards. To keep them, take it out of `drops`{advice}"
+            )
+
+
+def _has_new_data(view: StoreView, name: str) -> bool:
+    """Whether a changed item holds something that `migrate` means to keep."""
+    if view.changes[name] is None:
+        return False
+    was_stored = name in view.data
+    # A new key is data, whatever its value. But a defaultdict adds keys that were only looked up.
+    if not was_stored and isinstance(view, StoredDict) and not isinstance(view, DefaultTable):
+        return True
+    # A value can be new without an assignment, as after an append to a list that had only its
+    # default. Empty and zero values pass, so that `migrate` can reset what it has copied.
+    return (not was_stored or is_assigned(view, name)) and bool(view.fetch(name))

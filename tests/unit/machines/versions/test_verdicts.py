@@ -1,0 +1,272 @@
+"""The plan of a release, as a test gets it from its cluster."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field, make_dataclass
+from datetime import date
+from decimal import Decimal
+from uuid import UUID
+
+import pytest
+from pydantic import SecretStr
+
+from pyraft_fast import Machine, Timers, converts, read, write
+from pyraft_fast._tools.replay.forecast import machine_forecast
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._values.plain import encode
+from pyraft_fast.ready import TypedQueue
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Base, Bench, machine
+from tests.unit.machines.releases import account, holding, release
+
+
+def checked(bench, retired=()):
+    return machine_forecast(bench.store, bench.versions, retired)
+
+
+def following(before, fields, **options):
+    return Bench(machine(fields, **options), before=before)
+
+
+@dataclass
+class OldSeat:
+    price: float
+    owner: str = ""
+
+
+@dataclass
+class Seat:
+    price: int
+    row: int = 0
+
+
+class Euros(Machine, name="seats"):
+    seats: dict[str, OldSeat]
+    refunds: dict[str, float]
+
+    @write
+    def sell(self, id: str, price: float) -> None:
+        self.seats[id] = OldSeat(price, "ann")
+        self.refunds[id] = price
+
+    @read
+    def price(self, id: str) -> float:
+        return self.seats[id].price
+
+
+class Cents(Machine, name="seats", version=2, earlier=[Euros]):
+    seats: dict[str, Seat]
+    refunds: dict[str, int]
+
+    @converts("seats")
+    @staticmethod
+    def seat_in_cents(old: OldSeat) -> Seat:
+        return Seat(round(old.price * 100))
+
+    @converts("refunds")
+    @staticmethod
+    def refund_in_cents(old: float) -> int:
+        return round(old * 100)
+
+    @read
+    def price(self, id: str) -> int:
+        return self.seats[id].price
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(Euros, nodes=1) as cluster:
+        cluster[Euros].sell("a1", 9.5)
+        yield cluster
+
+
+def test_the_plan_shows_real_values_and_changes_nothing(cluster):
+    found = cluster.plan(Cents)
+    assert found["refused"] == found["warnings"] == []
+    assert [" ".join(line.split()) for line in found["changes"]] == [
+        "seats: version 1 -> 2",
+        "refunds converted 1 item, such as 9.5 -> 950",
+        "seats converted 1 item",
+        'seats[].owner deleted 1 item, such as "ann"',
+        "seats[].price converted 1 item, such as 9.5 -> 950",
+        "seats[].row converted 1 item, such as 0",
+        "price() changed callers of version 1 are refused",
+        "sell() removed",
+    ]
+    assert json.loads(json.dumps(found))["plan"][-1]["verdicts"]["refunds"]["items"] == 1
+    assert cluster[Euros].price("a1") == 9.5
+
+
+def test_a_step_back_needs_a_converter_for_each_converted_field(cluster):
+    class Half(Euros, name="seats", version=3, earlier=[Cents]):
+        @converts("seats")
+        @staticmethod
+        def seat_in_euros(old: Seat) -> OldSeat:
+            return OldSeat(old.price / 100)
+
+    cluster.upgrade(Cents)
+    assert "@converts('refunds')" in cluster.plan(Half)["refused"][0]
+    with pytest.raises(CommandError, match=r"@converts\('refunds'\)"):
+        cluster.upgrade(Half)
+
+
+@pytest.mark.parametrize("does_convert", [False, True])
+def test_a_migrate_may_take_a_step_back_if_it_really_writes_the_field(does_convert):
+    def back(self, version: int) -> None:
+        if does_convert:
+            self.t["a"] //= 100
+
+    def to_cents(old: int) -> int:
+        return old * 100
+
+    first = holding(int, 9)
+    second = release(first, {"t": dict[str, int]}, {"step": converts("t")(to_cents)}).migrate()
+    bases, earlier = (first.lineage.newest.shape.kind,), [second.lineage.newest.shape.kind]
+    third = type("M", bases, {"migrate": back}, name="m", version=3, earlier=earlier)
+    assert bool(checked(Bench(third, before=second))["refused"]) != does_convert
+
+
+def test_a_migration_starts_only_from_a_version_that_it_names():
+    def to_cents(old: int) -> int:
+        return old * 100
+
+    first = holding(int, 9)
+    body, earlier = {"step": converts("t")(to_cents)}, [first.lineage.newest.shape.kind]
+    second = release(first, {"t": dict[str, int]}, body).migrate()
+    third = Bench(machine({"t": dict[str, int]}, body, version=3, earlier=earlier), before=second)
+    with pytest.raises(CommandError, match="the data have version 2, but this migration starts"):
+        third.migrate()
+
+
+def test_migrate_reads_the_default_that_was_in_effect_in_a_field_that_it_drops():
+    def migrate(self, version: int) -> None:
+        self.rate = self.vat
+
+    first = Bench(machine({"vat": int}, {"vat": 19})).migrate()
+    edited = Bench(machine({"vat": int}, {"vat": 7}), before=first).migrate()
+    body = {"vat": 7, "rate": 0, "migrate": migrate}
+    second = release(edited, {"vat": int, "rate": int}, body, drops=["vat"]).migrate()
+    assert second(lambda m: (m.rate, m.vat)) == (19, 7)
+
+
+def test_the_records_in_a_ready_made_machine_are_compared():
+    def mail(*fields):
+        class Mail(TypedQueue[make_dataclass("Letter", fields)]): ...
+
+        return Mail
+
+    with Cluster(old := mail(("to", str, "")), nodes=1) as cluster:
+        cluster[old].put({"to": "ann"})
+        (question,) = cluster.plan(mail(("recipients", list[str], field(default_factory=list))))[
+            "refused"
+        ]
+    assert "removes mail.jobs[].body.to and adds" in question
+
+
+def test_a_class_that_was_recorded_before_is_compared_like_any_other():
+    first = account(("email", str, ""))
+    both = account(("email", str, ""), ("address", str, ""))
+    bench = following(holding(first, first(1)), {"t": dict[str, both]}).migrate()
+    moved = {"t": dict[str, account(("address", str, ""))]}
+    bench = following(bench, moved, drops=["t[].email"]).migrate()
+    (question,) = checked(following(bench, {"t": dict[str, first]}))["refused"]
+    assert "removes m.t[].address and adds m.t[].email" in question
+    # A node still lets the program go back, and remembers where the addresses are.
+    assert (
+        "t[].address" in following(bench, {"t": dict[str, first]}).migrate().lineage.entry.removed
+    )
+
+
+@pytest.mark.parametrize("does_copy", [False, True])
+def test_the_check_looks_whether_migrate_has_filled_a_new_field(does_copy):
+    def migrate(self, version: int) -> None:
+        self.t["a"].cents += 1
+        self.floors.update({"a": 3} if does_copy else {})
+
+    old = account(("level", str, ""))
+    fields = {"t": dict[str, account()], "floors": dict[str, int]}
+    found = checked(release(holding(old, old(1, "3")), fields, {"migrate": migrate}))
+    assert bool(found["refused"]) != does_copy
+    fate = found["plan"][-1]["verdicts"]["floors"]["fate"]
+    assert fate == ("set by migrate" if does_copy else "new")
+
+
+def test_a_renamed_machine_gets_the_line_that_keeps_its_data():
+    class Jobs(Base):
+        t: dict[str, int]
+
+    before = holding(int, 1)
+    renamed = Bench(Jobs, before=before)
+    assert renamed.versions.standing()["machines_unclaimed"] == "m"
+    assert 'class New(Machine, name="m")' in checked(renamed)["refused"][0]
+    assert not checked(Bench(Jobs, before=before), retired=["m"])["refused"]
+
+
+def test_a_new_field_that_has_values_is_shown_and_its_advice_deletes_them():
+    before = holding(account(), {"cents": 1})
+    before.store.databases.enter("m.t").data["a"] = encode({"cents": 1, "is_admin": True})
+    fields = {"t": dict[str, account(("is_admin", bool, False))]}
+    found = checked(following(before, fields))
+    assert "1 item with a value already, such as true" in found["changes"][1]
+    assert "drops=['t[].is_admin']" in found["warnings"][0]
+
+    cleaned = following(before, {"t": dict[str, account()]}, drops=["t[].is_admin"]).migrate()
+    assert checked(following(cleaned, fields))["warnings"] == []
+    assert following(cleaned, fields).migrate()(lambda m: m.t["a"].is_admin) is False
+
+
+@pytest.mark.parametrize(("name", "kind"), [("password", str), ("pin", SecretStr)])
+def test_the_plan_shows_no_secret(name, kind):
+    def put(self, value) -> None: ...
+
+    old = account((name, kind, None))
+    put.__annotations__ = {"value": old}
+    before = Bench(machine({"t": dict[str, old]}, {"put": write(put)})).migrate()
+    before(lambda m: m.t.update(a=old(1, kind("hunter2"))))
+    for fields in ({"t": dict[str, account()]}, {}):
+        shown = json.dumps(checked(following(before, fields)))
+        assert "(redacted)" in shown
+        assert "hunter2" not in shown
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "complaint"),
+    [
+        ({"return": list[str]}, {"return": list[int]}, "returns another type"),
+        ({"a": float}, {"a": int}, "takes another type for a"),
+        ({"a": int, "return": account()}, {"a": float, "return": account(("n", int, 0))}, ""),
+    ],
+)
+def test_a_command_that_serves_the_old_version_must_keep_its_types(old, new, complaint):
+    def body(annotations):
+        def ask(self, a): ...
+
+        ask.__annotations__ = {"a": int} | annotations
+        return {"ask": read(ask)}
+
+    before = Bench(machine({"n": int}, body(old))).migrate()
+    refused = checked(release(before, {"n": int}, body(new), since=1))["refused"]
+    assert [complaint in text and "since=2" in text for text in refused] == [True] * bool(complaint)
+    assert not checked(release(before, {"n": int}, body(new)))["refused"]
+
+
+@pytest.mark.parametrize("value", [Decimal("1.50"), date(2027, 1, 1), UUID(int=7)], ids=str)
+def test_a_timers_argument_cannot_become_ambiguous_while_it_waits(value):
+    def shop(kind):
+        def charge(self, fee) -> None: ...
+
+        charge.__annotations__ = {"fee": kind}
+        return machine({"timers": Timers}, {"charge": write(charge)})
+
+    def waiting(kind):
+        bench = Bench(shop(kind)).migrate()
+        bench(lambda m: m.timers.after(5).charge(value))
+        return bench
+
+    narrow, wide = type(value), type(value) | str
+    with pytest.raises(CommandError, match="a timer for charge: argument 1"):
+        Bench(shop(wide), before=waiting(narrow)).migrate()
+    Bench(shop(narrow | None), before=waiting(narrow)).migrate()
+    Bench(shop(narrow), before=waiting(wide)).migrate()
+    Bench(shop(wide), before=Bench(shop(narrow)).migrate()).migrate()
