@@ -54,6 +54,7 @@ cdef class Reader:
     cdef _answer_noop(self, BoundCommand command, words)
     cpdef sample_noop(self, BoundCommand command, words)
     cdef _try_noop(self, BoundCommand command, words)
+    cdef bint _stays_noop(self, BoundCommand command, words) except -1
 
 
 @cython.final

@@ -37,6 +37,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 
 PATIENCE_SECONDS: Final = 0.1  # how long admitted reads wait for a snapshot to load
+NOOP_HORIZON_MS: Final = 500  # a no-op must still be one so much later
 NOOP_SCORE_MAX: Final = 48  # so three wrong guesses in a row end the guessing
 NOOP_SCORE_MIN: Final = 16  # from this score on, writes are treated as no-ops
 NOOP_PENALTY: Final = 16  # the penalty for a wrong guess
@@ -220,13 +221,16 @@ class Reader:
             if group.error is not None:
                 value: object = group.error
                 command.stats.fail(group.error)
-            elif not command.write:
+            else:
                 began = stopwatch.begin(command.stats)
-                value = command.perform(host, words)
+                if command.write:
+                    value = self._answer_noop(command, words)
+                else:
+                    value = command.perform(host, words)
                 stopwatch.stop(command.stats, began, words, requester)
-            elif (value := self._answer_noop(command, words)) is NotImplemented:
-                self.proposer.propose_queued(requester)  # this rebuilds the requester's runs
-                return
+                if command.write and value is NotImplemented:
+                    self.proposer.propose_queued(requester)  # this rebuilds the requester's runs
+                    return
 
             requester.pop_read(run, command)
             requester.add_reply(value, command)
@@ -329,7 +333,9 @@ class Reader:
         value: Any = NotImplemented
         try:
             if command.noop is not None:
-                value = command.noop(self.host, words)
+                answer = command.noop(self.host, words)
+                if answer is not NotImplemented and self._stays_noop(command, words):
+                    value = answer
         except RaftException:
             pass  # the write goes to the log, where its handler decides on the error
         except BaseException as error:
@@ -341,6 +347,25 @@ class Reader:
             command.noop_score = min(command.noop_score + 1, NOOP_SCORE_MAX)
             command.noop_rest = NOOP_REST
         return value
+
+    def _stays_noop(self, command: BoundCommand, words: Words) -> bool:
+        """Whether a no-op does not rest on a deadline that is about to pass.
+
+        The time of reads trails that of the log. Just after a key's deadline, SADD could still find
+        its member, while the EXPIRE behind it, which goes through the log, finds no key.
+        """
+        # The check of a machine's write is the method itself, which must not run once more.
+        if command.is_machine or command.whole.find_inner is not None or command.noop is None:
+            return True
+        store = self.host.store
+        if not (command.target or store.may_expire):
+            return True
+        now_ms = store.now_ms
+        self._begin_read(now_ms + NOOP_HORIZON_MS)
+        try:
+            return command.noop(self.host, words) is not NotImplemented
+        finally:
+            self._begin_read(now_ms)
 
 
 class TimedRead:

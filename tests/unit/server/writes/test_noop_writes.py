@@ -372,3 +372,38 @@ def test_a_users_handler_may_say_when_it_has_nothing_to_do(tmp_path: Path) -> No
         assert client.ask("TAKE q") is None
         assert len(log.records) == entries
         assert client.ask("RPUSH q c", "TAKE q") == [1, "c"]
+
+
+@pytest.mark.parametrize("database", [0, 1])
+@pytest.mark.parametrize(
+    ("made", "command"),
+    [
+        (["SADD k a", "PEXPIRE k 400"], "SADD k a"),
+        (["ZADD k 1 a", "PEXPIRE k 400"], "ZADD k 1 a"),
+        (["HSET k f 1", "HPEXPIRE k 400 FIELDS 1 f"], "HSETNX k f 1"),
+        (["SET k 1 PX 600000"], "PEXPIRE k 599600 GT"),
+    ],
+)
+def test_a_write_that_rests_on_a_near_deadline_is_logged(tmp_path, database, made, command) -> None:
+    """The time of reads trails the log's, by which the member may be gone already."""
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        client.ask(f"SELECT {database}", command, "DEL k", *made)
+        table = service(node).front.dispatch_table
+        row = table.find(command.split()[0], table.select(str(database)))
+        for known in (row, *table.known_at(row.target).values()):
+            known.noop_score = 48
+        entries = len(log.records)
+        client.ask(command)
+        assert any(command.split()[0].encode() in bytes(one) for one in log.records[entries:])
+
+
+def test_a_no_op_is_timed_under_its_own_name(tmp_path: Path) -> None:
+    log = FakeLog()
+    with running(tmp_path, log) as node, node.client() as client:
+        for command in ("CONFIG SET slowlog-log-slower-than 0", "SADD s a", "SLOWLOG RESET"):
+            client.ask(command)
+        look_again(node)
+        entries = len(log.records)
+        assert (client.ask("SADD s a"), len(log.records)) == (0, entries)
+        assert ["SADD", "s", "a"] in [entry[3] for entry in client.ask("SLOWLOG GET")]
