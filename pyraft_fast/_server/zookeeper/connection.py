@@ -6,6 +6,11 @@ one round trip to the leader for each batch.
 
 If the cluster does not answer, the outcome of a write is unknown. ZooKeeper's way of saying so is
 to close the connection, which also discards the requests behind that write.
+
+A client sends its credentials only after the handshake, and takes the handshake's reply to mean
+that it still has its locks. But only a connection with a login keeps a session alive, or else a
+deleted user could hold locks for ever. So a connection that resumes a session is closed if it asks
+for anything before its login, even a ping, and as soon as the session's timeout has passed.
 """
 
 from __future__ import annotations
@@ -65,12 +70,13 @@ class ConnectionHost(Protocol):
     tree: type[Tree]
     mirror: TreeMirror
     connections: set[ZkConnection]
-    holders: dict[int, ZkConnection]  # by session
+    holders: dict[int, ZkConnection]  # by session; includes those that have yet to log in again
     unreported: dict[int, float]  # the oldest sign of life that the log lacks, by session
     closed: Traffic
 
     async def sync(self) -> None: ...
     def new_session_id(self) -> int: ...
+    def has_timed_out(self, id: int) -> bool: ...
     def answer_word(self, word: bytes) -> str: ...
     def end_session(self, id: int, epoch: int) -> None: ...
     def warn(self, topic: str, details: object) -> None: ...
@@ -170,7 +176,10 @@ class ZkConnection(asyncio.Protocol):
         """Close the connection if its client has not logged in, or has lost its permissions."""
         if self.epoch and not self._may(TO_READ):
             self.abort()
-        elif not self.epoch and self._loop.time() > self._login_deadline:
+        elif not self.epoch and (
+            self._loop.time() > self._login_deadline
+            or (self._is_resuming and self._server.has_timed_out(self.session_id))
+        ):
             self._server.warn("closed a ZooKeeper connection without a login", self.traffic.address)
             self.abort()
 
@@ -262,6 +271,7 @@ class ZkConnection(asyncio.Protocol):
             self._check_write(body)
             self._start(self._write(self._batch(body)))
         elif op == Op.PING:
+            self._require(TO_READ)
             self._reply(xid, Code.OK)
         elif op == Op.SYNC:
             self._require(TO_READ)
@@ -342,6 +352,8 @@ class ZkConnection(asyncio.Protocol):
             return
         if self.epoch:
             self.review()  # while the node catches up, "no auth" would be the wrong answer
+        elif self._is_resuming:
+            self.abort()  # clients take any reply as a sign that their session lives
         names = " or ".join(repr(login.name) for login in self._logins) or "nobody"
         details = f"{self.traffic.address} is logged in as {names}, who may not run {command}"
         self._server.warn("refused a ZooKeeper request", details)
@@ -379,6 +391,11 @@ class ZkConnection(asyncio.Protocol):
 
     # The session
 
+    @property
+    def _is_resuming(self) -> bool:
+        """Whether the client has come back to its session, and has yet to log in."""
+        return not self.epoch and self._session is not None and self._session.epoch > 0
+
     async def _handshake(self, request: FieldReader) -> None:
         """Clients send credentials only after the reply, so it may promise a session.
 
@@ -404,6 +421,9 @@ class ZkConnection(asyncio.Protocol):
             session = Session(_hash(password), timeout_ms, cluster)
         self.session_id, self._session = id, session
         await self._log_in("default", "")
+        if self._is_resuming:
+            self._become_holder()
+            self.review()
         self._output += wire.connect_frame(session.timeout_ms, id, password, has_flag)
         self.traffic.count_reply((time.perf_counter() - self._began) * 1000)
 
@@ -413,13 +433,21 @@ class ZkConnection(asyncio.Protocol):
         await self._mirror.reach(await opening)
         self.epoch = session.epoch + 1
         self.check_session()
-        if not self._transport.is_closing():
-            self._server.holders[id] = self
+        self._become_holder()
+
+    def _become_holder(self) -> None:
+        """From now on, the server closes this connection when its session is in danger."""
+        if self._transport.is_closing():
+            return
+        previous = self._server.holders.get(self.session_id, self)
+        if previous is not self:
+            previous.abort()
+        self._server.holders[self.session_id] = self
 
     def check_session(self) -> None:
         """Close the connection if its session has expired or moved."""
         session = self._mirror.sessions.get(self.session_id)
-        if session is None or session.epoch != self.epoch:
+        if session is None or (self.epoch and session.epoch != self.epoch):
             self.abort()
 
     async def _close_session(self, xid: int) -> None:

@@ -69,12 +69,15 @@ class Reaper:
             except Unavailable:
                 self._silent_ms.clear()
 
-    def _is_overdue(self, id: int) -> bool:
+    def has_timed_out(self, id: int, grace_ms: int = 0) -> bool:
+        """Whether a session exists, and has been silent for its timeout and `grace_ms` more."""
         session = self._mirror.sessions.get(id)
         if session is None or id in self._mirror.touched or self._term != self._node.term:
             return False
-        grace_ms = GRACE_MS if self._node.is_leader else FOLLOWER_GRACE_MS
         return self._silent_ms.get(id, 0) >= session.timeout_ms + grace_ms
+
+    def _is_overdue(self, id: int) -> bool:
+        return self.has_timed_out(id, GRACE_MS if self._node.is_leader else FOLLOWER_GRACE_MS)
 
     async def _close(self, id: int) -> None:
         if self._is_overdue(id):

@@ -43,6 +43,7 @@ class Server:
     tree: type[Tree]
     _loop: asyncio.AbstractEventLoop
     _listener: socket.socket
+    _reaper: Reaper
 
     def __init__(self, port: int) -> None:
         self._port = port
@@ -63,10 +64,10 @@ class Server:
         """Open the port. Raises StartError."""
         self.node, self.tree, self._loop = node, node[Tree], asyncio.get_running_loop()
         self._listen(node.settings.bind_host, self._port)
-        reaper = Reaper(node, self.mirror, self.sync)
+        self._reaper = Reaper(node, self.mirror, self.sync)
         self._spawn(self.mirror.follow(node.changes(Tree, backlog_bytes=BACKLOG_BYTES)))
-        self._spawn(reaper.count())
-        self._spawn(reaper.expire())
+        self._spawn(self._reaper.count())
+        self._spawn(self._reaper.expire())
         self._spawn(self._report_sessions())
         self._spawn(self._review_clients())
         self._spawn(self._watch_leader())
@@ -203,6 +204,10 @@ class Server:
         """Like zxids, session ids follow the clock, so that a restored cluster repeats none."""
         self._session_id = max(self._session_id, self.mirror.zxid, time.time_ns() // 1000) + 1
         return self._session_id
+
+    def has_timed_out(self, id: int) -> bool:
+        """Whether a session's timeout has passed, so that it is about to expire."""
+        return self._reaper.has_timed_out(id)
 
     def end_session(self, id: int, epoch: int) -> None:
         """Close a session whose client has asked for that, and has not waited for the reply."""

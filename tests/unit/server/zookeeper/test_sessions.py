@@ -118,14 +118,23 @@ class World:
         hello = struct.pack("!iqiq", 0, 0, timeout_ms, session) + zk.blob(password)
         client.connection.data_received(zk.blob(hello))
         await asyncio.sleep(MOMENT)
-        _, client.timeout_ms, client.session = struct.unpack_from("!iiq", client.frames[0])
-        client.password = client.frames[0][20:]
+        if client.frames:
+            _, client.timeout_ms, client.session = struct.unpack_from("!iiq", client.frames[0])
+            client.password = client.frames[0][20:]
         return client
 
     async def owner(self, node: int = 1, timeout_ms: int = 4000) -> Any:
         """A client with the ephemeral znode /mine."""
         client = await self.connect(node, timeout_ms=timeout_ms)
         assert await client.call(zk.create("/mine", flags=zk.EPHEMERAL)) == [0]
+        return client
+
+    async def locked_out_owner(self) -> Any:
+        """An owner that has just been disconnected, because its password was removed."""
+        client = await self.owner(2)
+        self.cluster.node.propose(["acl", "setuser", "default", ">new"])
+        await client.ping_for(1)
+        assert client.is_closed
         return client
 
     def has(self, path: str = "/mine") -> bool:
@@ -188,6 +197,54 @@ async def test_a_restored_cluster_resumes_no_session(world: World) -> None:
     first = await world.owner()
     world.servers[2].mirror.cluster += 1
     assert (await world.connect(2, first.session, first.password)).timeout_ms == 0
+
+
+@virtual
+async def test_no_request_is_answered_before_a_returning_client_has_logged_in(world: World) -> None:
+    first = await world.locked_out_owner()
+    for request in (zk.PING, zk.exists("/mine"), zk.create("/a")):
+        stale = await world.connect(2, first.session, first.password)
+        assert await stale.call(zk.auth("default:old")) == [0]  # a login may still follow
+        assert (await stale.call(request), stale.is_closed) == ([], True)
+    current = await world.connect(2, first.session, first.password)
+    assert await current.call(zk.auth("ann:a"), zk.auth("default:new"), zk.PING) == [0, 0, 0]
+    await current.ping_for(10)
+    assert (world.has(), current.is_closed) == (True, False)
+
+
+@pytest.mark.parametrize("node", [1, 2])
+def test_a_client_without_a_login_is_disconnected_before_its_session_expires(
+    node: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise it would still work under its lock when the next client gets that."""
+
+    @virtual
+    async def keep_reconnecting(world: World) -> None:
+        client = first = await world.locked_out_owner()
+        clock, connected_at = asyncio.get_running_loop().time, 0.0
+        while world.has():
+            assert clock() < 7, "the session stays alive without a login"
+            if client.is_closed:
+                client = await world.connect(node, first.session, first.password)
+            if client.frames and not client.is_closed:
+                connected_at = clock()
+            await asyncio.sleep(0.05)
+        assert 3 < connected_at < clock() - 0.5
+        assert (await world.connect(node, first.session, first.password)).timeout_ms == 0
+
+    keep_reconnecting(monkeypatch)
+
+
+@virtual
+async def test_a_client_without_a_login_hears_at_once_that_its_session_has_ended(
+    world: World,
+) -> None:
+    first = await world.locked_out_owner()
+    earlier, later = [await world.connect(2, first.session, first.password) for _ in range(2)]
+    assert (earlier.is_closed, later.is_closed) == (True, False)
+    world.cluster[Tree].close(first.session, 1)
+    await asyncio.sleep(MOMENT)
+    assert later.is_closed
 
 
 @virtual
