@@ -65,7 +65,7 @@ class Server:
         self.node, self.tree, self._loop = node, node[Tree], asyncio.get_running_loop()
         self._listen(node.settings.bind_host, self._port)
         self._reaper = Reaper(node, self.mirror, self.sync)
-        self._spawn(self.mirror.follow(node.changes(Tree, backlog_bytes=BACKLOG_BYTES)))
+        self._spawn(self._follow_tree())
         self._spawn(self._reaper.count())
         self._spawn(self._reaper.expire())
         self._spawn(self._report_sessions())
@@ -113,6 +113,19 @@ class Server:
         if not task.cancelled() and task.exception() is not None:
             logger.error("a task of the ZooKeeper port failed", exc_info=task.exception())
             self.node.fail("its ZooKeeper port cannot go on; see the lines above", 1)
+
+    async def _follow_tree(self) -> None:
+        """Keep the mirror current.
+
+        The mirror takes the cluster's id from its first read, and sessions are stamped with it.
+        With `--reads local`, that read would succeed before a new node has learned the id.
+        """
+        while True:
+            with contextlib.suppress(Unavailable):
+                await self.node.catch_up()
+                break
+            await asyncio.sleep(AGAIN_SECONDS)
+        await self.mirror.follow(self.node.changes(Tree, backlog_bytes=BACKLOG_BYTES))
 
     async def _accept(self) -> None:
         while True:

@@ -203,6 +203,20 @@ def test_a_wrong_password_leaves_a_trace(tmp_path: Path, caplog: pytest.LogCaptu
     assert "stale" not in caplog.text
 
 
+def test_a_session_of_a_new_cluster_survives_a_restart_with_local_reads(tmp_path: Path) -> None:
+    """Such reads are served before the cluster has an id, by which sessions are recognized."""
+    address, port = f"127.0.0.1:{free_port()}", free_port()
+    settings: dict[str, Any] = {"zookeeper_port": port, "reads": "local", "fsync": "never"}
+    with Node("1", address, folder=tmp_path, **settings), zk.Client(port) as first:
+        assert errors(first, zk.create("/mine", flags=zk.EPHEMERAL)) == [0]
+    with (
+        Node("1", address, folder=tmp_path, **settings),
+        zk.Client(port, first.session, first.password) as second,
+    ):
+        assert second.timeout_ms
+        assert errors(second, zk.exists("/mine")) == [0]
+
+
 def test_monitors_and_the_reads_of_3_8_see_what_a_client_has_done(tmp_path: Path) -> None:
     with make(tmp_path) as node, zk.Client(port := node.settings.zookeeper_port) as client:
         client.exchange(zk.auth("ann:a"), zk.create("/a", b"123"), zk.create("/a/e", flags=1))
