@@ -13,6 +13,7 @@ from pyraft_fast._server.zookeeper.connection import ZkConnection
 from pyraft_fast._server.zookeeper.server import Server
 from pyraft_fast._server.zookeeper.tree import Tree
 from pyraft_fast._server.zookeeper.wire import Code
+from pyraft_fast._server.zookeeper.znodes import identity_of
 from pyraft_fast.future import Future
 from pyraft_fast.machines import _changes
 from tests.e2e.zookeeper import protocol as zk
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 TIMEOUT_SECONDS: Final = 4.0  # the shortest that a server grants
 PATIENCE_SECONDS: Final = 1.0
+LOGIN, OWN_IDENTITY = "default:shared", "ann:secret"
+CREATOR_ALL: Final = [(31, "auth", "")]
 
 
 def without_threads() -> Iterator[tuple[object, str, Any]]:
@@ -132,13 +135,22 @@ class Sessions(Kind):
             reply = await link.ask(zk.encode(request))
             return struct.unpack_from("!i", reply, 12)[0] if reply else None
 
+        for credentials in (LOGIN, OWN_IDENTITY):
+            if await call(zk.auth(credentials)) is None:
+                return mine
         while (stays or not mine) and await self.think(0.1):
             path = "/" + self.next_name().replace(" ", "-")
-            code = await call(zk.create(path, flags=0 if mine else zk.EPHEMERAL))
+            code = await call(zk.create(path, flags=0 if mine else zk.EPHEMERAL, acl=CREATOR_ALL))
             if code == 0 and mine:
                 self.kept.append(path)
-                code = await call(zk.get(mine))
+                if not (reply := await link.ask(zk.encode(zk.get_acl(mine)))):
+                    break
+                code = struct.unpack_from("!i", reply, 12)[0]
                 self.require(code != Code.NO_NODE, "a live session keeps its znodes", mine)
+                own = zk.entries([(31, "digest", identity_of(OWN_IDENTITY))])
+                self.require(
+                    bool(code) or reply[16:].startswith(own), "a login is no creator", mine
+                )
             elif code == 0:
                 mine = path
             if code is None:

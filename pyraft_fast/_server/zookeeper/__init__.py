@@ -2,6 +2,7 @@
 
 wire        the bytes of ZooKeeper's protocol
 znodes      a znode, and the rules for paths and ACLs
+creators    whom the scheme `auth` in an ACL stands for
 editor      what each write does to the znodes
 tree        the machine, which replicates znodes and sessions
 mirror      each node's copy of the tree, kept current by the change feed

@@ -28,6 +28,7 @@ from typing import Any, Final, Protocol, cast
 from pyraft_fast import Login, Node
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.zookeeper import wire
+from pyraft_fast._server.zookeeper.creators import creators_among, fill_in, names_creator
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.monitoring import Traffic
 from pyraft_fast._server.zookeeper.reads import READS
@@ -268,8 +269,7 @@ class ZkConnection(asyncio.Protocol):
             self._reply(xid, Code.OK, READS[op](self._mirror, self, request))
         elif op in wire.WRITES:
             self._require(TO_WRITE)
-            self._check_write(body)
-            self._start(self._write(self._batch(body)))
+            self._start(self._write(self._batch(self._prepare_write(body))))
         elif op == Op.PING:
             self._require(TO_READ)
             self._reply(xid, Code.OK)
@@ -284,13 +284,16 @@ class ZkConnection(asyncio.Protocol):
         else:
             raise Refused(Code.UNIMPLEMENTED)
 
-    def _check_write(self, body: bytes) -> None:
-        """Raise Malformed or Refused for a write that must not get into the log."""
+    def _prepare_write(self, body: bytes) -> bytes:
+        """Return a write as it goes into the log. Raises Malformed or Refused if it must not."""
+        has_creator = False
         for part in wire.parse_write(body)[1]:
             if part.op in wire.CREATES and split(part.path)[0] == CONFIG:
                 raise Refused(Code.NO_AUTH)
             if part.op in (Op.SET_DATA, Op.SET_ACL) and part.path == CONFIG:
                 raise Refused(Code.NO_AUTH)
+            has_creator = has_creator or names_creator(part)
+        return fill_in(body, self._creators()) if has_creator else body
 
     def _batch(self, first: bytes) -> list[bytes]:
         """Take the writes that directly follow `first`."""
@@ -300,10 +303,9 @@ class ZkConnection(asyncio.Protocol):
                 body = self._peek()
                 if body is None or wire.REQUEST_HEADER.unpack_from(body)[1] not in wire.WRITES:
                     break
-                self._check_write(body)
+                batch.append(self._prepare_write(body))
                 self._take(body)
-                batch.append(body)
-                size += len(body)
+                size += len(batch[-1])
         return batch
 
     async def _write(self, batch: list[bytes]) -> None:
@@ -343,6 +345,15 @@ class ZkConnection(asyncio.Protocol):
         if self._super and self._super.may_run("acl", "setuser", SUPER):
             return [*self._digests, SUPER]
         return self._digests
+
+    def _creators(self) -> list[str]:
+        """The identities that the scheme `auth` stands for in a new ACL."""
+        logins = [login.name for login in self._logins if login.may_run(TO_READ)]
+        creators = creators_among(self._digests, logins)
+        if self._digests and not creators:
+            advice = f"{self.traffic.address} needs a digest identity other than 'default'"
+            self._server.warn("refused a ZooKeeper ACL with the scheme `auth`", advice)
+        return creators
 
     def _may(self, command: str) -> bool:
         return any(login.may_run(command) for login in self._logins)

@@ -204,6 +204,15 @@ def _parse_part(op: int, reader: FieldReader) -> Write:
     return Write(op, path, data, acl, number, reader.number(LONG) if op == Op.CREATE_TTL else 0)
 
 
+def pack_part(write: Write) -> bytes:
+    """Encode the fields of a write, or of one part of a multi, as its client has sent them."""
+    is_create = write.op in CREATES
+    data = pack_buffer(write.data) if is_create or write.op == Op.SET_DATA else b""
+    acl = pack_acl(write.acl) if is_create or write.op == Op.SET_ACL else b""
+    ttl = LONG.pack(write.ttl_ms) if write.op == Op.CREATE_TTL else b""
+    return pack_text(write.path) + data + acl + INT.pack(write.number) + ttl
+
+
 def pack_buffer(data: bytes | None) -> bytes:
     """Encode bytes, or null."""
     return INT.pack(-1) if data is None else INT.pack(len(data)) + data

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import socket
 import ssl
 import subprocess
@@ -19,6 +20,8 @@ from pyraft_fast import Node
 from pyraft_fast._server.zookeeper import watches
 from pyraft_fast._server.zookeeper.tree import Tree
 from pyraft_fast._server.zookeeper.wire import FRAME_BYTES_MAX, Code
+from pyraft_fast._server.zookeeper.znodes import identity_of
+from pyraft_fast._tools.console import state
 from pyraft_fast.errors import ConfigError, StartError
 from tests.e2e.cluster import connect, eventually, free_port
 from tests.e2e.zookeeper import protocol as zk
@@ -106,6 +109,53 @@ def test_digest_acls_keep_out_reads_writes_and_persistent_watches(port: int) -> 
         replies = other.exchange(zk.get("/acl/own"), zk.put("/acl/own", b""))
         assert [(one.xid, one.error) for one in replies] == [(-1, 0), (1, -102), (2, -102)]
         assert errors(owner, zk.get("/acl/own")) == [0]
+
+
+@pytest.mark.parametrize(
+    ("credentials", "creator"),
+    [
+        ([f"default:{PASSWORD}", "payroll:p"], "payroll:p"),
+        (["payroll:p", "apps:old", "apps:shared", "default:old"], "payroll:p"),
+        (["apps:shared", "cache:c"], "cache:c"),  # that user may not use the port
+        ([f"default:{PASSWORD}", "apps:shared"], "apps:shared"),
+        ([f"default:{PASSWORD}"], None),
+    ],
+)
+def test_a_creators_acl_does_not_admit_those_who_share_its_login(
+    node: Node, port: int, credentials: list[str], creator: str | None
+) -> None:
+    node.propose(["acl", "setuser", "apps", "on", ">shared", "+@zookeeper", "~zookeeper"])
+    node.propose(["acl", "setuser", "cache", "on", ">c", "+get", "~*"])
+    top, own = f"/creator-{'-'.join(credentials)}", [(31, "auth", "")]
+    paths = [f"{top}/{name}" for name in ("plain", "multi", "changed")]
+    with zk.Client(port) as client, logged_in(port) as other:
+        client.exchange(*map(zk.auth, credentials), zk.create(top), zk.create(paths[2]))
+        both = zk.multi(zk.put(top, b"1"), zk.create(paths[1], acl=own))
+        found = errors(client, zk.create(paths[0], acl=own), both, zk.set_acl(paths[2], own))
+        if creator is None:
+            assert found == [Code.INVALID_ACL, 0, Code.INVALID_ACL]
+            assert errors(client, zk.exists(paths[1])) == [Code.NO_NODE]
+            return
+        for path in paths:
+            expected = zk.entries([(31, "digest", identity_of(creator))])
+            assert client.call(zk.get_acl(path)).body.startswith(expected)
+        other.call(zk.sync("/"))
+        assert set(errors(other, *map(zk.get, paths))) == {Code.NO_AUTH}
+
+
+def test_znodes_whose_acl_names_the_login_stay_usable_and_can_be_found(
+    node: Node, port: int, tmp_path: Path
+) -> None:
+    """Earlier releases stored such ACLs. docs/zookeeper.md has the search."""
+    shared = [(31, "digest", identity_of(f"default:{PASSWORD}"))]
+    with logged_in(port) as client:
+        own = zk.create("/earlier/own", acl=[(31, "auth", "")])
+        assert errors(client, zk.create("/earlier", acl=shared), zk.auth("ann:a"), own) == [0] * 3
+    (tmp_path / "password").write_text(PASSWORD)
+    flags, out = ["-a", node.addr, f"--password-file={tmp_path}/password"], io.StringIO()
+    state.run(["zookeeper", "znodes", *flags], out)
+    (line,) = [line for line in out.getvalue().splitlines() if '"default:' in line]
+    assert line.startswith('  "/earlier":')
 
 
 def test_a_notification_lies_between_the_read_that_asked_and_the_one_that_shows(port: int) -> None:

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._server.zookeeper import wire
+from pyraft_fast._server.zookeeper import creators, wire
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.tree import Copy, NoSession, Session, Tree
 from pyraft_fast._server.zookeeper.znodes import BUILT_IN, Znode, check_path
@@ -36,6 +36,24 @@ def test_a_multi_is_parsed_whole_or_not_at_all(
     for length in range(len(body)):
         with pytest.raises(wire.Malformed):
             wire.parse_write(body[:length])
+
+
+def test_filling_in_the_creator_changes_nothing_else_in_a_write() -> None:
+    def writes(acl: list[zk.Entry]) -> list[bytes]:
+        others = zk.create_ttl("/t", 9), zk.put("/a", None, 2), zk.check("/a", 3), zk.delete("/a")
+        create = zk.create("/a", b"data", zk.SEQUENTIAL, acl, op=15)
+        requests = create, zk.set_acl("/a", acl, 4), zk.multi(create, *others)
+        return [zk.encode(request, xid=7) for request in requests]
+
+    sent = writes([(5, "auth", ""), (1, "world", "anyone")])
+    filled = writes([(5, "digest", "ann:x"), (1, "world", "anyone")])
+    assert [creators.fill_in(request, ["ann:x"]) for request in sent] == filled
+
+
+def test_filling_in_the_creators_cannot_blow_up_a_request() -> None:
+    request = zk.encode(zk.multi(*[zk.create("/a", acl=[(31, "auth", "")])] * 1100))
+    with pytest.raises(wire.Refused, match="QUOTA_EXCEEDED"):
+        creators.fill_in(request, [f"{number}:{'x' * 1000}" for number in range(16)])
 
 
 @pytest.mark.parametrize("seed", range(3))
