@@ -42,7 +42,7 @@ from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
 from pyraft_fast._commands.state.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
 from pyraft_fast._commands.targets import worker_of
-from pyraft_fast._config.address import parse_address
+from pyraft_fast._config.address import address_of, parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._node.context_manager import NodeContextManager
 from pyraft_fast._node.peer import Peer
@@ -364,7 +364,7 @@ class RaftNode(NodeContextManager):
 
     def check_peer(self, client: socket.socket) -> None:
         """Raise Denied if `--protected` keeps this client out."""
-        peer, local = (f"{end[0]}:{end[1]}" for end in (client.getpeername(), client.getsockname()))
+        peer, local = address_of(client.getpeername()), address_of(client.getsockname())
         refusal = refuse_stranger(self.settings, self.store.databases.users.lets_in, peer, local)
         if refusal is not None:
             raise refusal

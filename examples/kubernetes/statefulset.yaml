@@ -38,12 +38,12 @@ spec:
           args:
             - -i=$(POD_NAME)
             - -a=$(POD_NAME).pyraft-fast-nodes.$(NAMESPACE).svc:5010
-            - --bind=0.0.0.0
+            - --bind=[::] # every address, of IPv4 or IPv6
             - -e=pyraft-fast-nodes.$(NAMESPACE).svc:5010
             - --expect=3 # the founding nodes; more replicas join it later
             - --requirepass-file=/secrets/password
             - --cluster-secret-file=/secrets/cluster-secret
-            - --http=0.0.0.0:8080
+            - --http=[::]:8080
             - --maxmemory=1gb # half of the memory limit below
             - --maxmemory-clients=25%
           env:

@@ -49,7 +49,16 @@ class Address(NamedTuple):
 
 def address_of(where: object) -> str:
     """Format one end of a socket as text. Returns "" for a Unix socket."""
-    return str(Address(*where[:2])) if isinstance(where, tuple) else ""
+    if not isinstance(where, tuple):
+        return ""
+    # A listener on `::` sees the IPv4 client 10.0.0.1 as ::ffff:10.0.0.1.
+    host, port = where[:2]
+    return str(Address(host.removeprefix("::ffff:") if "." in host else host, port))
+
+
+def for_both_families(host: str) -> str:
+    """The host to bind if `::` is to mean every address, even where the kernel lacks IPv6."""
+    return "0.0.0.0" if host == "::" and not socket.has_dualstack_ipv6() else host
 
 
 def parse_address(text: str, default_host: str | None = None) -> Address:

@@ -85,8 +85,8 @@ class LocalPods:
             node = self.nodes[ordinal] = Node(name, self.folder / volume, port)
             addresses = {
                 f"-e={spec['serviceName']}.default.svc:5010": f"-e={published}",
-                "--bind=0.0.0.0": f"--bind={LOOPBACK}",
-                "--http=0.0.0.0:8080": f"--http={LOOPBACK}:{self.http_ports[ordinal]}",
+                "--bind=[::]": f"--bind={LOOPBACK}",
+                "--http=[::]:8080": f"--http={LOOPBACK}:{self.http_ports[ordinal]}",
                 "--tls-port=5010": f"--tls-port={port}",
             }
             process = self._process(name, spec["template"]["spec"], addresses, data=node.folder)
@@ -129,7 +129,7 @@ class LocalPods:
             word = re.sub(r"\$\((\w+)\)", lambda found: env.get(found[1], found[0]), word)
             word = re.sub(pod_address, lambda at: f"{LOOPBACK}:{self.ports[int(at[1])]}", word)
             word = addresses.get(word, word)
-            assert not re.search(r"\.svc|0\.0\.0\.0", word), f"unknown address in {word}"
+            assert not re.search(r"\.svc|\[::\]", word), f"unknown address in {word}"
             return re.sub(mount_path, lambda found: paths[found[1]], word)
 
         command = container.get("command") or json.loads(dict(steps())["ENTRYPOINT"])

@@ -22,15 +22,16 @@ from tests.e2e.cluster import ROOT, Node
 from tests.e2e.namespaces import ip
 
 DOMAIN: Final = "cluster.local"
-ADDRESS, FOUND, NO_SUCH_NAME = 1, 0x8580, 0x8583  # DNS: a record type and two response flags
+FOUND, NO_SUCH_NAME = 0x8580, 0x8583  # the flags of DNS responses
+RECORD_TYPES: Final = {socket.AF_INET: 1, socket.AF_INET6: 28}  # A and AAAA
 
 
 class Names:
-    """An IPv4 name server whose answers must not be cached."""
+    """A name server for one address family, whose answers must not be cached."""
 
-    def __init__(self, host: str) -> None:
+    def __init__(self, host: str, family: socket.AddressFamily) -> None:
         self.known: dict[str, list[str]] = {}
-        self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._socket = socket.socket(family, socket.SOCK_DGRAM)
         self._socket.bind((host, 53))
         self._thread = threading.Thread(target=self._run, name="names", daemon=True)
         self._thread.start()
@@ -49,15 +50,16 @@ class Names:
             at += 1 + question[at]
         (kind,) = struct.unpack(">H", question[at + 1 : at + 3])
         hosts = self.known.get(".".join(labels).lower())
-        found = hosts if hosts and kind == ADDRESS else []
+        family = self._socket.family
+        found = hosts if hosts and kind == RECORD_TYPES[family] else []
         result = NO_SUCH_NAME if hosts is None else FOUND
         head = question[:2] + struct.pack(">HHHHH", result, 1, len(found), 0, 0)
-        record = struct.pack(">HHHIH", 0xC00C, ADDRESS, 1, 0, 4)
-        records = b"".join(record + socket.inet_aton(host) for host in found)
+        packed = [socket.inet_pton(family, host) for host in found]
+        records = b"".join(struct.pack(">HHHIH", 0xC00C, kind, 1, 0, len(at)) + at for at in packed)
         return head + question[12 : at + 5] + records
 
     def close(self) -> None:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as last:
+        with socket.socket(self._socket.family, socket.SOCK_DGRAM) as last:
             last.sendto(b"", self._socket.getsockname())
         self._thread.join(10)
         self._socket.close()
@@ -71,24 +73,32 @@ class Pod(Node):
 
 
 class Pods:
-    """The pods of one StatefulSet in the namespace `default`."""
+    """The pods of one StatefulSet in the namespace `default`, with addresses of one family."""
 
-    def __init__(self, stateful_set: dict[str, Any], folder: Path) -> None:
+    def __init__(
+        self, stateful_set: dict[str, Any], folder: Path, family: socket.AddressFamily
+    ) -> None:
         self._spec = stateful_set["spec"]
         self._name = stateful_set["metadata"]["name"]
         self._folder = folder
         tag = f"{random.SystemRandom().randrange(16**4):04x}"
-        self._net = f"10.{random.SystemRandom().randrange(1, 250)}.{os.getpid() % 250}"
+        self._is_ipv6 = family == socket.AF_INET6
+        form = "fd00:{}:{}::" if self._is_ipv6 else "10.{}.{}."
+        self._net = form.format(random.SystemRandom().randrange(1, 250), os.getpid() % 250)
         self._bridge = f"pp{tag}"
         self.pods: dict[int, Pod] = {}
         ip("link", "add", self._bridge, "type", "bridge")
-        ip("addr", "add", f"{self._net}.254/24", "dev", self._bridge)
+        ip("addr", "add", *self._in_subnet(f"{self._net}254"), "dev", self._bridge)
         ip("link", "set", self._bridge, "up")
-        self.names = Names(f"{self._net}.254")
+        self.names = Names(f"{self._net}254", family)
+
+    def _in_subnet(self, host: str) -> list[str]:
+        """Words for `ip addr add`. Without `nodad`, an IPv6 address is not usable at once."""
+        return [f"{host}/64", "nodad"] if self._is_ipv6 else [f"{host}/24"]
 
     def start(self, ordinal: int, host_number: int) -> Pod:
         """Create pod `ordinal` at the given address, with the volume that it had before."""
-        name, host = f"{self._name}-{ordinal}", f"{self._net}.{host_number}"
+        name, host = f"{self._name}-{ordinal}", f"{self._net}{host_number}"
         self._make_namespace(name, host)
         pod = Pod(name, self._folder / name, port=5010)
         pod.host = pod.bind = host
@@ -143,13 +153,13 @@ class Pods:
             self.names.known[service] = [pod.host for pod in self.pods.values()]
 
     def _link_name(self, host: str) -> str:
-        return f"{self._bridge}-{host.rpartition('.')[2]}"
+        return f"{self._bridge}-{host.removeprefix(self._net)}"
 
     def _make_namespace(self, name: str, host: str) -> None:
         namespace, outer = f"{self._bridge}-{name}", self._link_name(host)
         ip("netns", "add", namespace)
         ip("link", "add", outer, "type", "veth", "peer", "name", "eth0", "netns", namespace)
-        ip("-n", namespace, "addr", "add", f"{host}/24", "dev", "eth0")
+        ip("-n", namespace, "addr", "add", *self._in_subnet(host), "dev", "eth0")
         ip("link", "set", outer, "master", self._bridge, "up")
         ip("-n", namespace, "link", "set", "eth0", "up")
         ip("-n", namespace, "link", "set", "lo", "up")
@@ -157,5 +167,5 @@ class Pods:
         settings.mkdir(parents=True)
         search = f"default.svc.{DOMAIN} svc.{DOMAIN} {DOMAIN}"
         (settings / "resolv.conf").write_text(
-            f"nameserver {self._net}.254\nsearch {search}\noptions ndots:5 timeout:1\n"
+            f"nameserver {self._net}254\nsearch {search}\noptions ndots:5 timeout:1\n"
         )

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
+import http.client
 import os
 import shutil
+import socket
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -86,17 +89,23 @@ class Clients:
 
 
 def is_ready(pod: Pod) -> bool:
+    with contextlib.closing(http.client.HTTPConnection(pod.host, 8080, timeout=5)) as kubelet:
+        kubelet.request("GET", "/serving")
+        if kubelet.getresponse().status != 200:
+            return False
     with pod.client(password="word") as client:
         client.get("ready?")
         voters = client.info("raft")["raft_voters"]
         return str(voters).count("pyraft-fast-") == 3
 
 
-@pytest.fixture
-def pods(tmp_path: Path) -> Iterator[Pods]:
+@pytest.fixture(params=[socket.AF_INET, socket.AF_INET6], ids=["IPv4", "IPv6"])
+def pods(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Pods]:
     if os.geteuid() != 0 or shutil.which("ip") is None:
         pytest.skip("network namespaces take root and `ip`")
-    made = Pods(stateful_set(), tmp_path)
+    if request.param == socket.AF_INET6 and not socket.has_dualstack_ipv6():
+        pytest.skip("this host has no IPv6")
+    made = Pods(stateful_set(), tmp_path, request.param)
     try:
         yield made
     finally:

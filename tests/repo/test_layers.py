@@ -45,7 +45,7 @@ LAYERS: dict[str, set[str]] = {
     "_server.relay": SERVER | {"_calling", "_server", "machines"},
     "_server.tasks": {"_calling", "_ipc", "machines"},
     "_server.web": {"_config", "_ipc"},  # asks its node for the status
-    "_server.zookeeper": {"__init__", "_commands", "client", "machines"},
+    "_server.zookeeper": {"__init__", "_commands", "_config", "client", "machines"},
     "_node": {"_calling", "_commands", "_config", "_ipc", "machines", "worker"}
     | {"_server", "_server.relay", "_server.tasks", "_server.web"},
     "node": {"_calling", "_commands", "_config", "_node", "log", "machines", "worker"}

@@ -39,13 +39,13 @@ spec:
           args:
             - -i=$(POD_NAME)
             - -a=$(POD_NAME).{{ .Release.Name }}-nodes.$(NAMESPACE).svc:5010
-            - --bind=0.0.0.0
+            - --bind=[::] # every address, of IPv4 or IPv6
             - -e={{ .Release.Name }}-nodes.$(NAMESPACE).svc:5010
             # A new cluster waits for all pods, or it could begin without the one that was restored.
             - --expect={{ .Values.replicas }}
             - --requirepass-file=/secrets/password
             - --cluster-secret-file=/secrets/cluster-secret
-            - --http=0.0.0.0:8080
+            - --http=[::]:8080
             - --maxmemory={{ include "pyraft-fast.maxmemory" . }}
             - --maxmemory-clients=25%
             {{- if .Values.command }}

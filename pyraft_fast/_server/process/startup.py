@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import BULK_BYTES_MAX, LEADERLESS_SECONDS_MAX, MIB
 from pyraft_fast._base.refusals import NodePortInUse
-from pyraft_fast._config.address import ANYWHERE, OPTIONAL, is_loopback
+from pyraft_fast._config.address import ANYWHERE, OPTIONAL, for_both_families, is_loopback
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import idle_nids
@@ -260,14 +260,16 @@ def listen(
 
     With `has_both_families`, the host `::` takes IPv4 clients too.
     """
+    if has_both_families:
+        host = for_both_families(host)
     try:
         family, kind, protocol, _, where = _address_info(host, port)
         listener = socket.socket(family, kind, protocol)
     except OSError as error:
         raise StartError(f"cannot listen on {host}:{port}: {error.strerror}") from None
     try:
-        if family == socket.AF_INET6 and not has_both_families:
-            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        if family == socket.AF_INET6:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not has_both_families)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(where)
         listener.listen(backlog)

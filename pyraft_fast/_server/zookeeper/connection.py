@@ -26,6 +26,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol, cast
 
 from pyraft_fast import Login, Node
+from pyraft_fast._config.address import address_of
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.zookeeper import wire
 from pyraft_fast._server.zookeeper.creators import creators_among, fill_in, names_creator
@@ -111,7 +112,7 @@ class ZkConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        self.traffic.address = ":".join(map(str, (transport.get_extra_info("peername") or ())[:2]))
+        self.traffic.address = address_of(transport.get_extra_info("peername"))
         self._server.connections.add(self)
 
     def connection_lost(self, error: Exception | None) -> None:

@@ -14,6 +14,7 @@ from collections.abc import Coroutine
 from typing import Any, Final
 
 from pyraft_fast import Node
+from pyraft_fast._config.address import for_both_families
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.zookeeper.connection import AGAIN_SECONDS, LOGIN_SECONDS, ZkConnection
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
@@ -73,9 +74,17 @@ class Server:
         self._spawn(self._watch_leader())
 
     def _listen(self, host: str, port: int) -> None:
+        is_alone = len(self.node.settings.binds) == 1  # then `::` takes IPv4 too, as for Redis
+        if is_alone:
+            host = for_both_families(host)
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
-            family = socket.AF_INET6 if ":" in host else socket.AF_INET
-            self._listener = socket.create_server((host, port), family=family, backlog=BACKLOG)
+            self._listener = socket.create_server(
+                (host, port),
+                family=family,
+                backlog=BACKLOG,
+                dualstack_ipv6=is_alone and host == "::",
+            )
         except OSError as error:
             reason = error.strerror
             raise StartError(f"cannot listen on --zookeeper-port {port}: {reason}") from None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import io
 import socket
 import ssl
@@ -304,6 +305,30 @@ def test_the_port_asks_for_tls_and_a_certificate_if_the_node_does(tmp_path: Path
         tls = {"use_ssl": True, "ca": str(authority.file), "certfile": cert, "keyfile": key}
         with kazoo(f"127.0.0.1:{port}", **tls) as client:
             assert client.create("/a") == "/a"
+
+
+@pytest.mark.parametrize("has_ipv6", [True, False])
+def test_all_ports_of_a_pod_serve_ipv4_clients(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_ipv6: bool
+) -> None:
+    """The Kubernetes manifests bind `::`, without knowing what the kernel and the network have."""
+
+    class Ipv4Socket(socket.socket):
+        def __init__(self, family: int = -1, *args: Any, **options: Any) -> None:
+            if family == socket.AF_INET6:
+                raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+            super().__init__(family, *args, **options)
+
+    if not has_ipv6:
+        monkeypatch.setattr(socket, "socket", Ipv4Socket)
+    web = free_port()
+    settings = {"password": PASSWORD, "cluster_secret": "0123456789abcdef" * 2}
+    with make(tmp_path, bind="::", http=f"[::]:{web}", **settings) as node:
+        with connect(node.port, password=PASSWORD) as client:
+            assert client.client_info()["addr"].startswith("127.0.0.1:")
+        logged_in(node.settings.zookeeper_port).close()
+        for port in (web, node.port + 1):
+            socket.create_connection(("127.0.0.1", port)).close()
 
 
 def test_a_port_that_is_taken_is_reported(tmp_path: Path, port: int) -> None:
