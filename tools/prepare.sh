@@ -138,11 +138,12 @@ if [ -n "$conda" ]; then
     "$conda" create --yes --quiet --prefix "$(cd "$venv" && pwd)/redis-7.4" \
         --override-channels --channel conda-forge redis-server=7.4 >/dev/null
 fi
-if [ "$purpose" = test ] && [ -n "${PYRAFT_FAST_TEST_LONG:-}" ] && [ ! -x "$venv/kubernetes/bin/helm" ] &&
+if [ "$purpose" = test ] && [ -n "${PYRAFT_FAST_TEST_LONG:-}" ] && [ ! -x "$venv/kubernetes/bin/kubectl" ] &&
     conda=$(command -v micromamba || command -v mamba || command -v conda); then
-    echo "installing Helm and an API server from conda-forge"
+    echo "installing Helm, kubectl and a control plane from conda-forge"
     "$conda" create --yes --quiet --prefix "$(cd "$venv" && pwd)/kubernetes" \
-        --override-channels --channel conda-forge kubernetes-helm=4.2 kubernetes-server=1.34 etcd >/dev/null
+        --override-channels --channel conda-forge kubernetes-helm=4.2 kubernetes-server=1.34 \
+        kubernetes-client=1.34 etcd >/dev/null
 fi
 if [ "$purpose" = test ]; then
     if [ -n "${PYRAFT_FAST_TEST_LONG:-}" ]; then

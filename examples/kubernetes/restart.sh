@@ -8,6 +8,10 @@
 #
 # A pod that waits for a migration is not ready either, though its node has a vote and current data.
 # The migration needs all pods replaced, so the script then asks the nodes instead of the budget.
+#
+# A pod whose node does not run has no vote to lose, so the script deletes it at once. The budget
+# could allow that with `unhealthyPodEvictionPolicy: AlwaysAllow`, but then a drain would also evict
+# the voters that wait for a migration.
 set -eu
 name=${RELEASE:-pyraft-fast}
 pods="app.kubernetes.io/name=$name"
@@ -59,17 +63,52 @@ if [ "$voters" -gt "$replicas" ]; then
 fi
 [ "$voters" -gt 0 ] || echo "warning: no node told us its voters, so only pods are counted" >&2
 
+# Whether a node runs is taken from its pod's status. A failed `kubectl exec` would prove nothing.
+node='.status.containerStatuses[?(@.name=="node")].state'
+columns="NAME:.metadata.name,REVISION:.metadata.labels.controller-revision-hash"
+columns="$columns,DELETED:.metadata.deletionTimestamp"
+columns="$columns,READY:.status.conditions[?(@.type==\"Ready\")].status"
+columns="$columns,STARTED:$node.running.startedAt,REASON:$node.waiting.reason"
+
 said=
 while :; do
-  old=$(kubectl "$@" get pods -l "$pods,controller-revision-hash!=$revision" \
-    -o 'jsonpath={.items[*].metadata.name}')
-  state=$(kubectl "$@" get statefulset $name \
-    -o 'jsonpath={.status.updatedReplicas} {.status.readyReplicas}')
-  [ -z "$old" ] && [ "$state" = "$replicas $replicas" ] && break
-  news="old pods: ${old:-none}; ready: ${state#* } of $replicas"
+  table=$(kubectl "$@" get pods -l "$pods" --no-headers -o "custom-columns=$columns")
+  old= stopped= awaited= ready=0
+  while read -r pod its_revision deleted is_ready started reason; do
+    [ -n "$pod" ] || continue
+    [ "$its_revision" = "$revision" ] || old="$old${old:+ }$pod"
+    if [ "$deleted" != "<none>" ]; then
+      awaited="$awaited; waiting for $pod to stop"
+    elif [ "$is_ready" = True ]; then
+      ready=$((ready + 1))
+    elif [ "$started" != "<none>" ]; then
+      advice="see kubectl logs $pod"
+      [ "$its_revision" = "$revision" ] || advice="$advice, and delete it if it cannot get ready"
+      awaited="$awaited; waiting for $pod, which runs but is not ready ($advice)"
+    elif [ "$its_revision" != "$revision" ]; then
+      stopped="$stopped $pod"
+    else
+      [ "$reason" != "<none>" ] || reason="see kubectl describe pod $pod"
+      awaited="$awaited; waiting for $pod to start ($reason)"
+    fi
+  done <<END
+$table
+END
+  [ -z "$old" ] && [ "$ready" = "$replicas" ] && break
+  if [ -n "$stopped" ]; then
+    echo "replacing old pods whose nodes do not run:$stopped"
+    kubectl "$@" delete pod $stopped --ignore-not-found --wait=false
+    continue
+  fi
+  if [ -z "$awaited" ] && [ "$ready" -lt "$replicas" ]; then
+    awaited="; waiting for pods to be created (see kubectl describe statefulset $name)"
+  elif [ -z "$awaited" ]; then
+    awaited="; waiting for the disruption budget to allow an eviction"
+  fi
+  news="old pods: ${old:-none}; ready: $ready of $replicas$awaited"
   [ "$news" = "$said" ] || echo "$news"
   said=$news
-  if [ -n "$old" ] && [ "${state#* }" != "$replicas" ] && all_nodes_ready "$@"; then
+  if [ -n "$old" ] && [ "$ready" != "$replicas" ] && all_nodes_ready "$@"; then
     kubectl "$@" delete pod "${old%% *}"
     continue
   fi

@@ -64,8 +64,10 @@ case $* in
   "exec ${RELEASE:-pyraft-fast}-1"*) echo $VOTERS ;;
   exec*) exit 1 ;;
   *spec.replicas*) echo 3 ;;
-  *readyReplicas*) echo 3 3 ;;
-  "get pods"*) [ -e evicted ] || echo pyraft-fast-0 ;;
+  *updateRevision*) echo new ;;
+  "get pods"*)
+    [ -e evicted ] && revision=new || revision=old
+    for number in 0 1 2; do echo "pod-$number $revision <none> True noon <none>"; done ;;
   create*) cat >evicted ;;
 esac
 """

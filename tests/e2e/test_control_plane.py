@@ -1,0 +1,103 @@
+"""What Kubernetes' controllers, scheduler and admission make of the chart and its procedures.
+
+No container runs. Where it matters, a test gives each pod the status that a kubelet would.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests import ROOT
+from tests.e2e.cluster import eventually
+from tests.e2e.helm import ApiServer, Object, api_server, find_program
+
+pytestmark = pytest.mark.long
+
+RUNNING = {"running": {"startedAt": "2026-01-01T00:00:00Z"}}
+CRASHING = {"waiting": {"reason": "CrashLoopBackOff"}}
+
+
+@contextlib.contextmanager
+def running(command: list[str], log: Path, **env: str) -> Iterator[subprocess.Popen[bytes]]:
+    with log.open("wb") as out, subprocess.Popen(command, env=env, stdout=out, stderr=out) as child:
+        try:
+            yield child
+        finally:
+            child.kill()
+
+
+def component(api: ApiServer, name: str, *flags: str) -> contextlib.AbstractContextManager[object]:
+    common = [f"--kubeconfig={api.folder}/kubeconfig", "--secure-port=0", "--leader-elect=false"]
+    return running([find_program(name), *common, *flags], api.folder / f"{name}.log")
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
+    controllers = "--controllers=statefulset,disruption,persistentvolume-binder"
+    with (
+        api_server(tmp_path_factory.mktemp("kubernetes")) as server,
+        component(server, "kube-controller-manager", controllers),
+    ):
+        server.change("POST", "serviceaccounts", metadata={"name": "default"})
+        yield server
+
+
+def pods_of(api: ApiServer, release: str) -> list[Object]:
+    return api.get(f"pods?labelSelector=app.kubernetes.io/name={release}")["items"]
+
+
+# Replacing pods
+
+
+def report(api: ApiServer, pod: str, state: Object, is_ready: bool = False) -> None:
+    """Report the state of a pod's container, as soon as the pod exists."""
+    eventually(lambda: api.get(f"pods/{pod}"), poll_seconds=0.2)
+    container = {"name": "node", "ready": is_ready, "state": state}
+    conditions = [{"type": "Ready", "status": str(is_ready)}]
+    status = {"phase": "Running", "conditions": conditions, "containerStatuses": [container]}
+    api.change("PATCH", f"pods/{pod}/status", status=status)
+
+
+def test_the_script_replaces_crashing_pods_and_spares_a_voter_that_is_not_ready(
+    api: ApiServer, tmp_path: Path
+) -> None:
+    """The disruption budget lets none of the three be evicted, neither by it nor by a drain."""
+    api.deploy("shop")
+    for number, state in enumerate([CRASHING, CRASHING, RUNNING]):
+        report(api, f"shop-{number}", state)
+    api.deploy("shop", memory="4Gi")
+    log = tmp_path / "restart.log"
+
+    def await_line(text: str) -> None:
+        eventually(lambda: text in log.read_text(), what=log.read_text, poll_seconds=0.2)
+
+    with running(
+        ["sh", str(ROOT / "examples/kubernetes/restart.sh")],
+        log,
+        PATH=f"{Path(find_program('kubectl')).parent}:{os.environ['PATH']}",
+        HOME=str(tmp_path),
+        KUBECONFIG=str(api.folder / "kubeconfig"),
+        RELEASE="shop",
+    ) as script:
+        await_line("old pods: shop-2; ready: 0 of 3")
+        report(api, "shop-0", RUNNING, is_ready=True)
+        report(api, "shop-1", CRASHING)
+        await_line(
+            "old pods: shop-2; ready: 1 of 3; waiting for shop-1 to start (CrashLoopBackOff); "
+            "waiting for shop-2, which runs but is not ready"
+        )
+        eviction = '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "shop-2"}}'
+        assert api.request("POST", "pods/shop-2/eviction", eviction)[0] == 429
+
+        report(api, "shop-1", RUNNING, is_ready=True)
+        await_line("old pods: none; ready: 2 of 3; waiting for shop-2 to start")
+        report(api, "shop-2", RUNNING, is_ready=True)
+        assert script.wait(60) == 0, log.read_text()
