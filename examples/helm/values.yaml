@@ -1,9 +1,16 @@
-# docs/deployment.md says how to use this chart. Its objects are named after the release.
+# docs/deployment.md says how to use this chart.
+
+# For use as a subchart. The parent's dependency needs `condition: pyraft-fast.enabled`.
+enabled: true
+# Objects, and the label app.kubernetes.io/name, are named after the release. A subchart needs
+# another name, or its Service would select the parent's pods. Set it before the first install.
+fullnameOverride: ""
 
 image:
   repository: pyraft-fast # with your registry in front
   tag: latest
   pullSecrets: [] # names of Secrets
+imagePullSecrets: [] # more of them, as in a pod; global.imagePullSecrets counts too
 
 # Your own program, such as [python, /app/cas.py]. It gets the node's flags as arguments.
 command: []
@@ -17,11 +24,24 @@ groups: 1 # with more, applications need a cluster client; see docs/sharding.md
 memory: 2Gi
 cpu: 500m
 
+# As in a pod. Backup and restore jobs get the first three, and the nodeAffinity.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+affinity: {} # merged into a preferred podAntiAffinity, which spreads the nodes over zones
+topologySpreadConstraints: [] # replace the spreading over hosts; labelSelector may be left out
+
+commonLabels: {} # for the chart's objects and all their pods
+commonAnnotations: {}
+podLabels: {} # for the pods of nodes
+podAnnotations: {}
+serviceAnnotations: {} # for the clients' Service
+
 storage: # for each pod; Kubernetes does not let an upgrade change it
   size: 10Gi
-  className: "" # empty for the default class
+  className: "" # empty for the default class; with zones, one that has WaitForFirstConsumer
 
-# A Secret with the keys `password` and `cluster-secret`. By default, it has the release's name.
+# A Secret with the keys `password` and `cluster-secret`. By default, it has the objects' name.
 existingSecret: ""
 
 tls:

@@ -3,6 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: pyraft-fast
+  labels: {app.kubernetes.io/name: pyraft-fast}
 spec:
   maxUnavailable: 1
   selector:

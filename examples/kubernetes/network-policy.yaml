@@ -3,6 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: pyraft-fast
+  labels: {app.kubernetes.io/name: pyraft-fast}
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: pyraft-fast}

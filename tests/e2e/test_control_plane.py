@@ -101,3 +101,42 @@ def test_the_script_replaces_crashing_pods_and_spares_a_voter_that_is_not_ready(
         await_line("old pods: none; ready: 2 of 3; waiting for shop-2 to start")
         report(api, "shop-2", RUNNING, is_ready=True)
         assert script.wait(60) == 0, log.read_text()
+
+
+# Placing pods
+
+
+@pytest.mark.parametrize("zones", ["abc", ""], ids=["three zones", "no zones"])
+def test_voters_share_neither_a_zone_nor_a_host(api: ApiServer, zones: str) -> None:
+    """The first zone's hosts are the largest, so the scheduler would rather put all pods there."""
+    pool = {"pool": f"pool{len(zones)}"}
+    for number in range(9):
+        name = f"{pool['pool']}-{number}"
+        labels = {**pool, "kubernetes.io/hostname": name}
+        if zones:
+            labels["topology.kubernetes.io/zone"] = zones[number // 3]
+        size = 64 if number < (3 if zones else 1) else 4
+        room = {"cpu": str(size), "memory": f"{2 * size}Gi", "pods": "110"}
+        host = {"name": name, "labels": labels}
+        api.change("POST", "/api/v1/nodes", metadata=host, status={"allocatable": room})
+    for number in range(3):
+        volume = {
+            "capacity": {"storage": "10Gi"},
+            "accessModes": ["ReadWriteOnce"],
+            "storageClassName": pool["pool"],
+            "hostPath": {"path": "/unused"},
+        }
+        name = f"{pool['pool']}-{number}"
+        api.change("POST", "/api/v1/persistentvolumes", metadata={"name": name}, spec=volume)
+
+    # A host without a kubelet is tainted as not ready.
+    values = {"nodeSelector": pool, "tolerations": [{"operator": "Exists"}]}
+    api.deploy(pool["pool"], **values, storage={"className": pool["pool"]})
+
+    def placed() -> list[int]:
+        hosts = [pod["spec"].get("nodeName") for pod in pods_of(api, pool["pool"])]
+        return [int(host[-1]) for host in hosts] if len(hosts) == 3 and all(hosts) else []
+
+    with component(api, "kube-scheduler"):
+        hosts = eventually(placed, poll_seconds=0.2)
+    assert len({host // 3 if zones else host for host in hosts}) == 3

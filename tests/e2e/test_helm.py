@@ -56,6 +56,7 @@ def test_the_defaults_equal_the_plain_manifests(tmp_path: Path) -> None:
         ("replicas=0", "schema"),
         ("memory=2gb", "schema"),
         ("backup.keep=0", "schema"),
+        ("enabled=false", "needs `condition: pyraft-fast.enabled`"),
         ("restore.path=a", "schema"),
         ("restore.file=a", "needs restore.existingClaim"),
         ("restore.existingClaim=b", "needs restore.file"),
@@ -86,6 +87,24 @@ def test_each_group_gets_memory_open_ports_and_a_scrape(tmp_path: Path) -> None:
     assert base64.b64decode(found[f"Secret/{user['name']}"]["data"][user["key"]]) == b"default"
 
 
+def test_a_subchart_has_a_name_of_its_own_and_can_be_turned_off(tmp_path: Path) -> None:
+    parent = tmp_path / "parent"
+    shutil.copytree(CHART, parent / "charts" / "pyraft-fast")
+    needs = [{"name": "pyraft-fast", "version": "*", "condition": "pyraft-fast.enabled"}]
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": needs}
+    (parent / "Chart.yaml").write_text(yaml.safe_dump(chart))
+    features = {"backup": {"existingClaim": "backups"}, "serviceMonitor": {"enabled": True}}
+
+    def render(**values: Any) -> dict[str, Object]:
+        given = {"pyraft-fast": features | values, "global": {"imagePullSecrets": ["registry"]}}
+        return by_name(run_helm(tmp_path, "template", "shop", str(parent), **given))
+
+    assert render(enabled=False) == {}
+    alone = run_helm(tmp_path, "template", "db", CHART, imagePullSecrets=["registry"], **features)
+    assert render(enabled=True, fullnameOverride="db") == by_name(alone)
+    assert by_name(alone)["StatefulSet/db"]["spec"]["template"]["spec"]["imagePullSecrets"]
+
+
 # Upgrades
 
 
@@ -106,6 +125,57 @@ def test_an_upgrade_does_not_undo_manual_scaling(api: ApiServer) -> None:
         api.deploy("scaled", **values)
     api.deploy("scaled", **values, replicas=5)
     api.deploy("scaled", "--force-conflicts", **values, replicas=7)
+
+
+def test_placement_and_metadata_reach_nodes_and_jobs(api: ApiServer) -> None:
+    placement = {
+        "nodeSelector": {"disk": "ssd"},
+        "tolerations": [{"key": "database", "operator": "Exists"}],
+        "priorityClassName": "high",
+    }
+    term = {"matchExpressions": [{"key": "spot", "operator": "DoesNotExist"}]}
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    hosts = {required: {"nodeSelectorTerms": [term]}}
+    apart = {required: [{"topologyKey": "rack", "labelSelector": {"matchLabels": {"a": "b"}}}]}
+    spread = {"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"}
+    api.deploy("placed")  # all of these can be added to a running cluster
+    api.deploy(
+        "placed",
+        **placement,
+        affinity={"nodeAffinity": hosts, "podAntiAffinity": apart},
+        topologySpreadConstraints=[spread],
+        image={"pullSecrets": ["first"]},
+        imagePullSecrets=[{"name": "first"}, {"name": "second"}],
+        commonLabels={"team": "shop", "app.kubernetes.io/name": "other"},
+        commonAnnotations={"owner": "ann"},
+        podLabels={"tier": "data"},
+        podAnnotations={"mesh": "off"},
+        serviceAnnotations={"internal": "true"},
+        backup={"existingClaim": "backups"},
+    )
+    nodes = api.get("statefulsets/placed")["spec"]["template"]
+    job = api.get("cronjobs/placed-backup")["spec"]["jobTemplate"]["spec"]["template"]
+    for pod in (nodes["spec"], job["spec"]):
+        assert {field: pod[field] for field in placement} == placement
+        assert pod["affinity"]["nodeAffinity"] == hosts
+        assert pod["imagePullSecrets"] == [{"name": "first"}, {"name": "second"}]
+
+    name = {"app.kubernetes.io/name": "placed"}
+    assert nodes["metadata"]["labels"] == {**name, "team": "shop", "tier": "data"}
+    assert nodes["metadata"]["annotations"] == {"owner": "ann", "mesh": "off"}
+    assert job["metadata"]["labels"] == {"app.kubernetes.io/name": "placed-backup", "team": "shop"}
+    service = api.get("services/placed")["metadata"]
+    assert (service["labels"]["team"], service["annotations"]["internal"]) == ("shop", "true")
+    selector = {"labelSelector": {"matchLabels": name}}
+    assert nodes["spec"]["topologySpreadConstraints"] == [spread | selector]
+    assert len(nodes["spec"]["affinity"]["podAntiAffinity"]) == 2, "the zones still count"
+
+
+def test_a_new_name_does_not_silently_start_an_empty_cluster(api: ApiServer) -> None:
+    api.deploy("renamed", fullnameOverride="renamed-db")
+    api.deploy("renamed", fullnameOverride="renamed-db", cpu=1)
+    with pytest.raises(HelmError, match="has the cluster renamed-db, but the name is now renamed"):
+        api.deploy("renamed")
 
 
 def test_a_confirmation_allows_only_one_upgrade(api: ApiServer) -> None:

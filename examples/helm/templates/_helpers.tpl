@@ -1,10 +1,28 @@
+{{- define "pyraft-fast.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
 {{/* Only nodes may be pods with these labels: Services and the disruption budget count them. */}}
-{{- define "pyraft-fast.labels" -}}
-{app.kubernetes.io/name: {{ quote .Release.Name }}}
+{{- define "pyraft-fast.selector" -}}
+{app.kubernetes.io/name: {{ include "pyraft-fast.name" . | quote }}}
+{{- end }}
+
+{{/*
+The labels and annotations of an object or a pod. It takes the chart's context as `root`, and may
+take further `labels` and `annotations`. The name label ends with `suffix`, and cannot be replaced.
+*/}}
+{{- define "pyraft-fast.metadata" -}}
+{{- $values := .root.Values }}
+{{- $name := print (include "pyraft-fast.name" .root) (.suffix | default "") }}
+{{- $labels := mergeOverwrite dict ($values.commonLabels | default dict) (.labels | default dict) -}}
+labels: {{ set $labels "app.kubernetes.io/name" $name | toJson }}
+{{- with mergeOverwrite dict ($values.commonAnnotations | default dict) (.annotations | default dict) }}
+annotations: {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{- define "pyraft-fast.secret" -}}
-{{ .Values.existingSecret | default .Release.Name | quote }}
+{{ .Values.existingSecret | default (include "pyraft-fast.name" .) | quote }}
 {{- end }}
 
 {{/* The end of a port's name, for a group's number: redis, redis-1, redis-2. */}}
@@ -41,12 +59,40 @@ securityContext:
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets:
+{{- $secrets := list }}
+{{- range list .Values.image.pullSecrets .Values.imagePullSecrets (.Values.global).imagePullSecrets }}
   {{- range . }}
-  - name: {{ quote . }}
+    {{- $secrets = append $secrets (kindIs "string" . | ternary (dict "name" .) .) }}
   {{- end }}
 {{- end }}
+{{- with uniq $secrets }}
+imagePullSecrets: {{ toJson . }}
+{{- end }}
+{{- range $field := list "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $field }}
+{{ $field }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Jobs run on the same hosts as nodes. A restore's host decides where the first volume is. */}}
+{{- define "pyraft-fast.jobPod" -}}
+{{ include "pyraft-fast.pod" . }}
+{{- with (.Values.affinity).nodeAffinity }}
+affinity: {nodeAffinity: {{ toJson . }}}
+{{- end }}
+restartPolicy: Never
+{{- end }}
+
+{{/* Keeps the nodes apart by zone. examples/kubernetes says why this is no spread constraint. */}}
+{{- define "pyraft-fast.zoneAffinity" -}}
+podAntiAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - weight: 100
+      podAffinityTerm:
+        topologyKey: topology.kubernetes.io/zone
+        labelSelector:
+          matchLabels: {{ include "pyraft-fast.selector" . }}
 {{- end }}
 
 {{/* The same for their containers. */}}

@@ -1,5 +1,5 @@
 {{- if .Values.backup.existingClaim }}
-{{- $name := .Release.Name }}
+{{- $name := include "pyraft-fast.name" . }}
 {{- $nodes := list }}
 {{- range until (int .Values.replicas) }}
   {{- $nodes = append $nodes (printf "%s-%d.%s-nodes.%s.svc:5010" $name . $name $.Release.Namespace) }}
@@ -14,6 +14,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-backup
+  {{- include "pyraft-fast.metadata" (dict "root" . "suffix" "-backup") | nindent 2 }}
 spec:
   schedule: {{ quote .Values.backup.schedule }}
   concurrencyPolicy: Forbid
@@ -23,10 +24,9 @@ spec:
       activeDeadlineSeconds: 21600 # a job that hangs would prevent all later ones
       template:
         metadata:
-          labels: {app.kubernetes.io/name: {{ $name }}-backup}
+          {{- include "pyraft-fast.metadata" (dict "root" . "suffix" "-backup") | nindent 10 }}
         spec:
-          {{- include "pyraft-fast.pod" . | nindent 10 }}
-          restartPolicy: Never
+          {{- include "pyraft-fast.jobPod" . | nindent 10 }}
           containers:
             - name: backup
               {{- include "pyraft-fast.container" . | nindent 14 }}

@@ -3,14 +3,19 @@ This file creates nothing. It compares the values with the objects in the namesp
 changes that would harm the cluster. `helm template` sees no objects, and `helm rollback` runs no
 templates, so neither is protected.
 */}}
-{{- $name := .Release.Name }}
+{{- $name := include "pyraft-fast.name" . }}
 {{- $namespace := .Release.Namespace }}
 {{- $replicas := int .Values.replicas }}
 {{- $live := lookup "apps/v1" "StatefulSet" $namespace $name }}
 
+{{- /* Helm skips a subchart that its condition turns off, so that condition must be missing. */}}
+{{- if eq (toString .Values.enabled) "false" }}
+  {{- fail (printf "enabled: false needs `condition: %s.enabled` in the dependencies of a parent chart" .Chart.Name) }}
+{{- end }}
+
 {{- /* A Service's name is a DNS label, and that of the CronJob may have 52 characters. */}}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,44}$" $name) }}
-  {{- fail "the release's name must start with a letter, and have no dots and at most 45 characters" }}
+  {{- fail "the release's name, or fullnameOverride, must start with a letter, and have no dots and at most 45 characters" }}
 {{- end }}
 
 {{- /* Claims count as nodes too, because they outlive `helm uninstall` and scaling to zero. */}}
@@ -39,6 +44,14 @@ templates, so neither is protected.
 {{- $risks := list }}
 {{- if lt $replicas (int $nodes) }}
   {{- $risks = append $risks (printf "There are pods or volumes for %d nodes, but replicas is %d. To scale down, first remove the last nodes from the cluster, and afterwards delete their claims." (int $nodes) $replicas) }}
+{{- end }}
+{{- if and .Release.IsUpgrade (not $live) }}
+  {{- range (lookup "apps/v1" "StatefulSet" $namespace "").items }}
+    {{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" "" . }}
+    {{- if and (eq $release $.Release.Name) (eq (toString .spec.serviceName) (print .metadata.name "-nodes")) }}
+      {{- $risks = append $risks (printf "The release has the cluster %s, but the name is now %s. A new name starts an empty cluster, and leaves the old volumes unused." .metadata.name $name) }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- if $live }}
   {{- $flags := (first $live.spec.template.spec.containers).args }}

@@ -1,11 +1,13 @@
+{{- $name := include "pyraft-fast.name" . -}}
 # The ports named `nodes` are only for traffic between nodes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
+  {{- include "pyraft-fast.metadata" (dict "root" .) | nindent 2 }}
 spec:
   podSelector:
-    matchLabels: {{ include "pyraft-fast.labels" . }}
+    matchLabels: {{ include "pyraft-fast.selector" . }}
   policyTypes: [Ingress]
   ingress:
     - ports:
@@ -15,7 +17,7 @@ spec:
         {{- end }}
     - from:
         - podSelector:
-            matchLabels: {{ include "pyraft-fast.labels" . }}
+            matchLabels: {{ include "pyraft-fast.selector" . }}
       ports:
         {{- range until (int .Values.groups) }}
         - port: nodes{{ include "pyraft-fast.suffix" . }}

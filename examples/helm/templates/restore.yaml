@@ -1,3 +1,4 @@
+{{- $name := include "pyraft-fast.name" . -}}
 {{- if and .Release.IsInstall (include "pyraft-fast.restoreSource" .) }}
 # A job restores the backup into the first pod's volume, before the StatefulSet exists. The pods
 # never see the backup, so neither a restart nor a lost volume can bring its old data back.
@@ -7,36 +8,34 @@
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: data-{{ .Release.Name }}-0
-  labels: {{ include "pyraft-fast.labels" . }}
-  annotations:
-    helm.sh/hook: pre-install
-    helm.sh/hook-weight: "-1"
+  name: data-{{ $name }}-0
+  {{- $hook := dict "helm.sh/hook" "pre-install" "helm.sh/hook-weight" "-1" }}
+  {{- include "pyraft-fast.metadata" (dict "root" . "annotations" $hook) | nindent 2 }}
 spec:
   {{- include "pyraft-fast.dataClaim" . | nindent 2 }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-restore
-  annotations: # the job stays, because its log may have advice
-    helm.sh/hook: pre-install
+  name: {{ $name }}-restore
+  # The job stays, because its log may have advice.
+  {{- $hook = dict "helm.sh/hook" "pre-install" }}
+  {{- include "pyraft-fast.metadata" (dict "root" . "suffix" "-restore" "annotations" $hook) | nindent 2 }}
 spec:
   backoffLimit: 0
   ttlSecondsAfterFinished: 3600 # the claim cannot be deleted while the job's pod exists
   template:
     metadata:
-      labels: {app.kubernetes.io/name: {{ .Release.Name }}-restore}
+      {{- include "pyraft-fast.metadata" (dict "root" . "suffix" "-restore") | nindent 6 }}
     spec:
-      {{- include "pyraft-fast.pod" . | nindent 6 }}
-      restartPolicy: Never
+      {{- include "pyraft-fast.jobPod" . | nindent 6 }}
       containers:
         - name: restore
           {{- include "pyraft-fast.container" . | nindent 10 }}
           command: [pyraft-fast, restore]
           args:
             - {{ print "/backups/" .Values.restore.file | quote }}
-            - -i={{ .Release.Name }}-0
+            - -i={{ $name }}-0
             - --dir=/data
           resources:
             {{- include "pyraft-fast.jobResources" . | nindent 12 }}
@@ -46,7 +45,7 @@ spec:
             - {name: tmp, mountPath: /tmp} # to unpack a gzipped backup
       volumes:
         - name: data
-          persistentVolumeClaim: {claimName: data-{{ .Release.Name }}-0}
+          persistentVolumeClaim: {claimName: data-{{ $name }}-0}
         - name: backups
           persistentVolumeClaim: {claimName: {{ quote .Values.restore.existingClaim }}}
         - {name: tmp, emptyDir: {}}

@@ -1,14 +1,15 @@
 {{- if .Values.serviceMonitor.enabled }}
-{{- $name := print .Release.Name "-metrics" }}
+{{- $name := include "pyraft-fast.name" . }}
+{{- $metrics := print $name "-metrics" }}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
-  labels: {app.kubernetes.io/name: {{ $name }}}
+  name: {{ $metrics }}
+  {{- include "pyraft-fast.metadata" (dict "root" . "suffix" "-metrics") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{ include "pyraft-fast.labels" . }}
+  selector: {{ include "pyraft-fast.selector" . }}
   ports:
     {{- range until (int .Values.groups) }}
     - name: http{{ include "pyraft-fast.suffix" . }}
@@ -19,29 +20,32 @@ spec:
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $name }}
+  name: {{ $metrics }}
+  {{- include "pyraft-fast.metadata" (dict "root" . "suffix" "-metrics") | nindent 2 }}
 data:
   user: {{ b64enc .Values.operator.user | quote }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ toJson .Values.serviceMonitor.labels }}
+  name: {{ $name }}
+  {{- /* Prometheus may select by any label, even the name, so the chart adds none of its own. */}}
+  labels: {{ mergeOverwrite dict (.Values.commonLabels | default dict) .Values.serviceMonitor.labels | toJson }}
+  annotations: {{ .Values.commonAnnotations | default dict | toJson }}
 spec:
   selector:
-    matchLabels: {app.kubernetes.io/name: {{ $name }}}
+    matchLabels: {app.kubernetes.io/name: {{ $metrics }}}
   endpoints:
     {{- range until (int .Values.groups) }}
     - port: http{{ include "pyraft-fast.suffix" . }}
       interval: 10s
       basicAuth:
-        username: {name: {{ $name }}, key: user}
+        username: {name: {{ $metrics }}, key: user}
         password:
           name: {{ include "pyraft-fast.secret" $ }}
           key: {{ quote $.Values.operator.passwordKey }}
       relabelings: # the alerts of examples/monitoring expect a job pyraft* for each Raft cluster
         - targetLabel: job
-          replacement: pyraft/{{ $.Release.Namespace }}/{{ $.Release.Name }}{{ if . }}/{{ . }}{{ end }}
+          replacement: pyraft/{{ $.Release.Namespace }}/{{ $name }}{{ if . }}/{{ . }}{{ end }}
     {{- end }}
 {{- end }}

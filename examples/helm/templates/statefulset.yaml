@@ -1,35 +1,44 @@
+{{- $name := include "pyraft-fast.name" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ include "pyraft-fast.labels" . }}
+  name: {{ $name }}
+  {{- $annotations := dict }}
   {{- with include "pyraft-fast.restoreSource" . }}
-  annotations: {pyraft-fast/restored-from: {{ quote . }}}
+    {{- $annotations = dict "pyraft-fast/restored-from" . }}
   {{- end }}
+  {{- include "pyraft-fast.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 spec:
-  serviceName: {{ .Release.Name }}-nodes
+  serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
   podManagementPolicy: Parallel # none is ready before a majority is there
   # A rolling update ignores the disruption budget. With Parallel, it deletes a second pod while
   # another one is down, which costs the majority. So restart.sh replaces the pods instead.
   updateStrategy: {type: OnDelete}
   selector:
-    matchLabels: {{ include "pyraft-fast.labels" . }}
+    matchLabels: {{ include "pyraft-fast.selector" . }}
   template:
     metadata:
-      labels: {{ include "pyraft-fast.labels" . }}
+      {{- include "pyraft-fast.metadata" (dict "root" . "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 6 }}
     spec:
       {{- include "pyraft-fast.pod" . | nindent 6 }}
       {{- if .Values.command }}
       shareProcessNamespace: true # like `docker run --init`: the program is not process 1
       {{- end }}
       terminationGracePeriodSeconds: 60 # a leader hands over, and a snapshot may be written
+      {{- $zones := include "pyraft-fast.zoneAffinity" . | fromYaml }}
+      affinity: {{ mergeOverwrite $zones (.Values.affinity | default dict) | toJson }}
       topologySpreadConstraints:
+        {{- $ours := dict "labelSelector" (dict "matchLabels" (include "pyraft-fast.selector" . | fromYaml)) }}
+        {{- range .Values.topologySpreadConstraints }}
+        - {{ hasKey . "labelSelector" | ternary . (merge dict . $ours) | toJson }}
+        {{- else }}
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{ include "pyraft-fast.labels" . }}
+            matchLabels: {{ include "pyraft-fast.selector" . }}
+        {{- end }}
       containers:
         - name: node
           {{- include "pyraft-fast.container" . | nindent 10 }}
@@ -38,9 +47,9 @@ spec:
           {{- end }}
           args:
             - -i=$(POD_NAME)
-            - -a=$(POD_NAME).{{ .Release.Name }}-nodes.$(NAMESPACE).svc:5010
+            - -a=$(POD_NAME).{{ $name }}-nodes.$(NAMESPACE).svc:5010
             - --bind=[::] # every address, of IPv4 or IPv6
-            - -e={{ .Release.Name }}-nodes.$(NAMESPACE).svc:5010
+            - -e={{ $name }}-nodes.$(NAMESPACE).svc:5010
             # A new cluster waits for all pods, or it could begin without the one that was restored.
             - --expect={{ .Values.replicas }}
             - --requirepass-file=/secrets/password
