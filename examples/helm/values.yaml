@@ -20,7 +20,8 @@ env: [] # as in a container
 replicas: 3
 groups: 1 # with more, applications need a cluster client; see docs/sharding.md
 
-# For each pod, in Mi or Gi. The groups share one half as --maxmemory, and snapshots need the other.
+# For each pod, in Mi or Gi. Each group's node needs 160Mi for itself. Half of the rest is shared
+# out as --maxmemory, and snapshots need the other half.
 memory: 2Gi
 cpu: 500m
 

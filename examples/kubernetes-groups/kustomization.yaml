@@ -1,6 +1,6 @@
 # Three groups on the three pods of ../kubernetes; see docs/sharding.md.
 # Group n has the ports 5010 + 2n for clients, 5011 + 2n for nodes, and 8080 + 2n for HTTP.
-# --maxmemory applies to each group, so they share the pod's 1gb.
+# --maxmemory applies to each group, and each group's node needs 160Mi of the pod's 2Gi for itself.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -9,7 +9,7 @@ patches:
   - target: {kind: StatefulSet}
     patch: |
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --groups=3}
-      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --maxmemory=300mb}
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --maxmemory=253mb}
   - target: {kind: NetworkPolicy}
     patch: |
       - op: replace

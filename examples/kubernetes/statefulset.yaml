@@ -54,7 +54,7 @@ spec:
             - --requirepass-file=/secrets/password
             - --cluster-secret-file=/secrets/cluster-secret
             - --http=[::]:8080
-            - --maxmemory=1gb # half of the memory limit below
+            - --maxmemory=944mb # half of the limit below, after 160Mi for the node itself
             - --maxmemory-clients=25%
           env:
             - name: POD_NAME

@@ -74,10 +74,10 @@ class ApiServer:
         (folder / "kubeconfig").touch(0o600)
         (folder / "kubeconfig").write_text(json.dumps(config))
 
-    def deploy(self, release: str, *flags: str, **values: Any) -> None:
-        """Install or upgrade a release. Values that are not given go back to their defaults."""
+    def deploy(self, release: str, *flags: str, **values: Any) -> str:
+        """Install or upgrade a release, and return its notes. Other values get their defaults."""
         words = ["upgrade", "--install", "--reset-values", release, CHART, *flags]
-        run_helm(self.folder, *words, **values)
+        return run_helm(self.folder, *words, **values)
 
     def get(self, path: str) -> Object:
         """Return an object such as `jobs/shop-restore`, or {} if it does not exist."""

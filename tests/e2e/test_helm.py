@@ -55,6 +55,8 @@ def test_the_defaults_equal_the_plain_manifests(tmp_path: Path) -> None:
         ("replica=5", "schema"),
         ("replicas=0", "schema"),
         ("memory=2gb", "schema"),
+        ("memory=128Mi", "at least 192Mi"),
+        ("memory=512Mi,groups=3", "at least 624Mi"),
         ("backup.keep=0", "schema"),
         ("enabled=false", "needs `condition: pyraft-fast.enabled`"),
         ("restore.path=a", "schema"),
@@ -72,7 +74,7 @@ def test_each_group_gets_memory_open_ports_and_a_scrape(tmp_path: Path) -> None:
     values = {"groups": 3, "memory": "3Gi", "serviceMonitor": {"enabled": True}}
     found = by_name(run_helm(tmp_path, "template", "shop", CHART, **values))
     container = container_of(found["StatefulSet/shop"])
-    assert "--maxmemory=512mb" in container["args"]
+    assert "--maxmemory=424mb" in container["args"]
 
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
     anyone, nodes = found["NetworkPolicy/shop"]["spec"]["ingress"]
@@ -85,6 +87,15 @@ def test_each_group_gets_memory_open_ports_and_a_scrape(tmp_path: Path) -> None:
     assert [ports[one["port"]] for one in monitor["endpoints"]] == [8080, 8082, 8084]
     user = monitor["endpoints"][0]["basicAuth"]["username"]
     assert base64.b64decode(found[f"Secret/{user['name']}"]["data"][user["key"]]) == b"default"
+
+
+def test_the_manifests_for_groups_have_the_charts_memory_limit(tmp_path: Path) -> None:
+    patches = (ROOT / "examples/kubernetes-groups/kustomization.yaml").read_text()
+    found = by_name(run_helm(tmp_path, "template", "shop", CHART, groups=3))
+    (limit,) = [
+        one for one in container_of(found["StatefulSet/shop"])["args"] if "maxmemory=" in one
+    ]
+    assert limit in patches
 
 
 def test_a_subchart_has_a_name_of_its_own_and_can_be_turned_off(tmp_path: Path) -> None:
@@ -171,6 +182,12 @@ def test_placement_and_metadata_reach_nodes_and_jobs(api: ApiServer) -> None:
     assert len(nodes["spec"]["affinity"]["podAntiAffinity"]) == 2, "the zones still count"
 
 
+def test_an_upgrade_says_when_it_changes_the_memory_limit(api: ApiServer) -> None:
+    api.deploy("limited")
+    assert "--maxmemory" not in api.deploy("limited", cpu=1)
+    assert "changes to --maxmemory=48mb" in api.deploy("limited", memory="256Mi")
+
+
 def test_a_new_name_does_not_silently_start_an_empty_cluster(api: ApiServer) -> None:
     api.deploy("renamed", fullnameOverride="renamed-db")
     api.deploy("renamed", fullnameOverride="renamed-db", cpu=1)
@@ -190,7 +207,7 @@ def test_a_change_of_groups_or_tls_needs_a_confirmation(api: ApiServer) -> None:
     api.deploy("changed", groups=2, tls={"existingSecret": "tls"})
     with pytest.raises(HelmError, match=r"from 2 to 1.*TLS is switched"):
         api.deploy("changed")
-    with pytest.raises(HelmError, match=r"from 2 to 4.*256mb\. If"):
+    with pytest.raises(HelmError, match=r"from 2 to 4.*170mb\. If"):
         api.deploy("changed", groups=4, tls={"existingSecret": "tls"})
     api.deploy("changed", groups=2, tls={"existingSecret": "renewed"})
 
@@ -295,7 +312,7 @@ def test_data_outlast_scaling_an_update_and_a_restore(api: ApiServer, releases: 
         assert count(shop) == 3 + ordinal
         shop.reconcile()
         with shop.nodes[ordinal].client(password=PASSWORD) as client:
-            assert client.info("memory")["maxmemory"] == 2 * 1024**3
+            assert client.info("memory")["maxmemory"] == 1968 * 1024**2
 
     values["restore"] = restoring(back_up(shop))
     assert count(shop) == 8  # too late for the backup

@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from pyraft_fast import raft
-from pyraft_fast._base.limits import GROUPS_MAX, MEMBERS_MAX
+from pyraft_fast._base.limits import GROUPS_MAX, LOG_CACHE_BYTES_MAX, MEMBERS_MAX, MIB, RING_BYTES
 from pyraft_fast._config.settings import Settings, memory
 from tests import ROOT
 from tests.support.deployment import SYSTEMD, unit
@@ -92,7 +92,8 @@ def test_pods_are_replaced_only_by_eviction_and_have_room_for_snapshots() -> Non
     (container,) = spec["template"]["spec"]["containers"]
     flags = dict(flag.split("=", 1) for flag in container["args"])
     limit = memory(container["resources"]["limits"]["memory"])
-    assert 0 < 2 * memory(flags["--maxmemory"]) <= limit
+    uncounted = 70 * MIB + LOG_CACHE_BYTES_MAX + RING_BYTES  # an empty node, and what it fills
+    assert 0 < 2 * memory(flags["--maxmemory"]) <= limit - uncounted
 
 
 def test_the_charts_values_are_those_of_the_stateful_set() -> None:

@@ -30,11 +30,20 @@ annotations: {{ toJson . }}
 {{ if . }}-{{ . }}{{ end }}
 {{- end }}
 
-{{/* One group's share of half of the pod's memory. It is never 0, which would mean no limit. */}}
+{{/*
+One group's --maxmemory. A node needs 160 MiB that this limit does not count: 70 when it is empty,
+and the rest for recent log entries and buffers. Several groups need 48 more for the process that
+starts them. Data get half of what is left, because a snapshot under load can copy them all.
+*/}}
 {{- define "pyraft-fast.maxmemory" -}}
 {{- $unit := hasSuffix "Gi" .Values.memory | ternary 1024 1 }}
 {{- $podMib := regexFind "[0-9]+" .Values.memory | mul $unit }}
-{{- $groupMib := div $podMib (mul 2 .Values.groups) | max 1 }}
+{{- $groups := int .Values.groups }}
+{{- $fixedMib := gt $groups 1 | ternary 48 0 | add (mul 160 $groups) }}
+{{- $groupMib := div (sub $podMib $fixedMib) (mul 2 $groups) }}
+{{- if lt $groupMib 16 }}
+  {{- fail (printf "memory: %s leaves no room for data. With groups: %d, a pod needs at least %dMi" .Values.memory $groups (mul 32 $groups | add $fixedMib)) }}
+{{- end }}
 {{- if mod $groupMib 1024 }}{{ $groupMib }}mb{{ else }}{{ div $groupMib 1024 }}gb{{ end }}
 {{- end }}
 
