@@ -140,3 +140,16 @@ def test_voters_share_neither_a_zone_nor_a_host(api: ApiServer, zones: str) -> N
     with component(api, "kube-scheduler"):
         hosts = eventually(placed, poll_seconds=0.2)
     assert len({host // 3 if zones else host for host in hosts}) == 3
+
+
+def test_the_manuals_rescue_pod_is_admitted_where_the_nodes_are(api: ApiServer) -> None:
+    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    api.change("POST", "/api/v1/namespaces", metadata={"name": "strict", "labels": labels})
+    namespace = "/api/v1/namespaces/strict"
+    api.change("POST", f"{namespace}/serviceaccounts", metadata={"name": "default"})
+    api.deploy("guarded", "--namespace=strict")
+    eventually(lambda: api.get(f"{namespace}/pods/guarded-0"), poll_seconds=0.2)
+
+    blocks = re.findall(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/deployment.md").read_text())
+    (manifest,) = [block for block in blocks if "kind: Pod\n" in block]
+    api.change("POST", f"{namespace}/pods", **yaml.safe_load(manifest))
