@@ -29,6 +29,9 @@ jobs:
       - run: >-
           sudo apt-get update && sudo apt-get install -y clang haproxy rclone default-jdk-headless libcurator-recipes-java
           libzookeeper-java musl-tools redis-server redis-tools
+      # Chromium's sandbox needs user namespaces, which Ubuntu 24.04 denies to programs without
+      # an AppArmor profile.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: make test-long PYTHON=python VARIANTS="${{ matrix.variants }}"
 
   other-checks:
