@@ -124,6 +124,22 @@ def packb(value, /):
         drop(&out)
 
 
+def packb_within(value, Py_ssize_t bytes_max, /):
+    """Like `packb`, with the caller's limit. Gives up early and returns None beyond that."""
+    cdef Out out
+    memset(&out, 0, sizeof(out))
+    out.limit = max(0, min(bytes_max, <Py_ssize_t> LONG_BYTES_MAX))
+    try:
+        pack(&out, value, 0)
+        return None if out.used > out.limit else taken(&out)
+    except CommandError:
+        if not out.full:
+            raise
+        return None
+    finally:
+        drop(&out)
+
+
 def unpackb(buffer, int raw_depth=NO_DEPTH, bint is_stored=False, /):
     """Decode the single value that fills `buffer`.
 

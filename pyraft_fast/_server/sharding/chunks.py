@@ -22,7 +22,7 @@ from pyraft_fast._commands.state.codes import freeze, shift_clock, shifted, with
 from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, HASHED_REPEATS
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import SortedSet, Stream
-from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._entry import packb, packb_within, unpackb
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._server.sharding.edits import (
     COLLECTIONS,
@@ -30,6 +30,7 @@ from pyraft_fast._server.sharding.edits import (
     key_of,
     plain_key,
     put_edits,
+    unmovable,
 )
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY
@@ -76,22 +77,38 @@ def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
 def _take_key(stores: list[Store], touched: DirtyKeys, key: Hashable) -> bytes:
     touched.keys.pop(key, None)
     touched.followed.pop(key, None)
-    if not isinstance(touched, EditRecorder):
-        return _checked(key, _pack_key(stores, key))
-    if not any(_is_long(dict.get(store.data, key)) for store in stores):
-        packed = _pack_key(stores, key)
-        if len(packed) <= CHUNK_BYTES:
-            is_busy = touched.meets_busy_keys and len(packed) > SMALL_BYTES
-            if not is_busy or len(touched.followed) >= BUSY_KEYS_MAX:
-                return packed
-            touched.follow(key, [])
-            return _pack_key(stores, key, has_deadlines=False)
-    touched.follow(key, stores)
-    return _checked(key, packb([plain_key(key)]))
+    try:
+        if isinstance(touched, EditRecorder):
+            return _pack_or_follow(stores, touched, key)
+        packed = packb_within(_item_of(stores, key), MOVED_KEY_BYTES_MAX)
+    except CommandError as error:
+        raise unmovable(key, error) from None
+    if packed is None:
+        raise CommandError(
+            f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes; larger values move "
+            "after RAFT.UPGRADE in both groups"
+        )
+    return packed
 
 
-def _is_long(value: Any) -> bool:
-    """Whether a collection is too large to pack at once, judged by its first item."""
+def _pack_or_follow(stores: list[Store], editor: EditRecorder, key: Hashable) -> bytes:
+    """Pack a key if it fits into a chunk. Otherwise pack its deletion, and queue its pieces."""
+    packed = None
+    if not any(_looks_long(dict.get(store.data, key)) for store in stores):
+        packed = packb_within(_item_of(stores, key), CHUNK_BYTES)
+    if packed is None:
+        editor.follow(key, stores)
+        return packb([plain_key(key)])
+
+    is_busy = editor.meets_busy_keys and len(packed) > SMALL_BYTES
+    if not is_busy or len(editor.followed) >= BUSY_KEYS_MAX:
+        return packed
+    editor.follow(key, [])
+    return packb(_item_of(stores, key, has_deadlines=False))
+
+
+def _looks_long(value: Any) -> bool:
+    """Guess from its first item that a collection is not worth trying to pack at once."""
     if type(value) not in COLLECTIONS or not len(value):
         return False
     first: Sequence[object]
@@ -105,23 +122,14 @@ def _is_long(value: Any) -> bool:
     return len(value) > thresholds.moved_elements_max or len(value) * item_bytes > CHUNK_BYTES
 
 
-def _checked(key: Hashable, packed: bytes) -> bytes:
-    if len(packed) > MOVED_KEY_BYTES_MAX:
-        raise CommandError(
-            f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes; larger values move "
-            "after RAFT.UPGRADE in both groups"
-        )
-    return packed
-
-
-def _pack_key(stores: list[Store], key: Hashable, has_deadlines: bool = True) -> bytes:
+def _item_of(stores: list[Store], key: Hashable, has_deadlines: bool = True) -> list[object]:
     item = [plain_key(key)]
     for store in stores:
         if key in store.data:
             code, value = freeze(dict.__getitem__(store.data, key))  # a packed value stays packed
             deadline = store.deadlines.get(key) if has_deadlines else None
             item.append([store.number, code, value, deadline])
-    return packb(item)
+    return item
 
 
 def _take_session(store: Store, chunk: Chunk, name: str) -> bytes:

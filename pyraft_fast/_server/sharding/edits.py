@@ -7,8 +7,11 @@ An edit is a packed list that starts with its verb:
     expire key database deadline
     part bytes, ..., join              an edit that is too large for one log entry
 
-Such a key gets its deadline only once the slots are frozen. Otherwise its copy could expire while
-the write that extends its lifetime is still on the way.
+A write that cannot be packed as an edit has its keys copied again. Only the node that drives the
+move records edits, so a failure to do that must never change the write's outcome.
+
+A key that moves in this way gets its deadline only once the slots are frozen. Otherwise its copy
+could expire while the write that extends its lifetime is still on the way.
 
 The fields of a hash travel with their deadlines, and may well expire too early in the copy. So a
 write to such a hash is not repeated. The fields that it names are sent as they are afterwards.
@@ -17,6 +20,7 @@ write to such a hash is not repeated. The fields that it names are sent as they 
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
@@ -48,7 +52,7 @@ from pyraft_fast._commands.types import (
     Stream,
 )
 from pyraft_fast._commands.words import Words
-from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._entry import packb, packb_within, unpackb
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._server.sharding.keys import keys_of
 from pyraft_fast._server.sharding.router import DirtyKeys
@@ -73,6 +77,11 @@ def key_of(plain: Any) -> object:
 
 
 # The source
+
+
+def unmovable(key: Hashable, error: Exception) -> CommandError:
+    """The error for a value that a handler has left in a form which no snapshot can hold either."""
+    return CommandError(f"key {key!r:.100} cannot be copied, so repair or delete it: {error}")
 
 
 class EditRecorder(DirtyKeys):
@@ -108,9 +117,8 @@ class EditRecorder(DirtyKeys):
         for store in stores:
             if key in store.data:
                 head = ["add", plain_key(key), store.number]
+                self._append(key, _pieces(head, dict.__getitem__(store.data, key)))
                 self._copies += 1
-                value = dict.__getitem__(store.data, key)
-                self._append(key, _pieces(head, value))
                 if self._is_frozen:
                     self._add_deadline(key, store)
 
@@ -118,6 +126,14 @@ class EditRecorder(DirtyKeys):
         if self.followed.keys().isdisjoint(keys):
             super().record(store, name, words, keys, result)
             return
+        try:
+            self._add_write(store, name, words, keys, result)
+        except Exception:  # LMOVE, for example, may have moved a number of more than 64 bits
+            super().record(store, name, words, keys, result)
+
+    def _add_write(
+        self, store: Store, name: str, words: Words, keys: list[Any], result: Any
+    ) -> None:
         for key in keys:
             kind = store.data.kind(key)
             is_gone = key not in store.data or not store.check_ttl(key)
@@ -142,7 +158,8 @@ class EditRecorder(DirtyKeys):
         """Queue the present state of the fields that these words may name."""
         value, names = store.data.live(key), [word for word in words if type(word) in FIXED]
         self.expired(key, store.number, [name for name in names if name not in value])
-        if found := {name: value[name] for name in names if name in value}:
+        found = {name: value[name] for name in names if name in value}
+        if found and key in self.followed:
             if type(value) is ExpiringHash:
                 found = _hash_of([(f, text, value.deadline(f)) for f, text in found.items()])
             self._append(key, packb(["add", plain_key(key), store.number, *freeze(found)]))
@@ -152,9 +169,11 @@ class EditRecorder(DirtyKeys):
         if not (is_plain and key in self.followed):
             self.touch(key)
         elif fields:  # at time 0 no other field is due
-            self._append(
-                key, packb(["run", plain_key(key), database, 0, 0, ["hdel", key, *fields]])
-            )
+            edit = ["run", plain_key(key), database, 0, 0, ["hdel", key, *fields]]
+            try:
+                self._append(key, packb(edit))
+            except CommandError:
+                self.touch(key)
 
     def freeze(self, stores: list[Store]) -> None:
         """No more writes will come, so queue the deadlines of followed keys."""
@@ -173,7 +192,7 @@ class EditRecorder(DirtyKeys):
         self.queued_bytes += len(item) if isinstance(item, bytes) else 0
 
     def take(self, count_max: int, bytes_max: int) -> list[bytes]:
-        """Remove one log entry's worth of edits from the queue."""
+        """Remove one log entry's worth of edits from the queue. Raises CommandError."""
         edits: list[bytes] = []
         size = 0
         while self.has_edits and len(edits) < count_max and size < bytes_max:
@@ -190,7 +209,10 @@ class EditRecorder(DirtyKeys):
         key, mark, item = self._queue[0]
         edit = None
         if self.followed.get(key) is mark:
-            edit = item if isinstance(item, bytes) else next(item, None)
+            try:
+                edit = item if isinstance(item, bytes) else next(item, None)
+            except CommandError as error:
+                raise unmovable(key, error) from None
         if edit is None or edit is item:
             self._queue.popleft()
             self.taken += 1
@@ -213,9 +235,9 @@ def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
     """Take a shallow copy now, which is quick, and return an iterator that packs it bit by bit."""
     kind = type(value)
     if kind not in COLLECTIONS:
-        return iter([packb([*head, *freeze(value)])])
+        return iter([_pack_whole([*head, *freeze(value)])])
     if kind is Stream:
-        first = packb([*head, STREAM, freeze_head(value)])
+        first = _pack_whole([*head, STREAM, freeze_head(value)])
         return _packed(head, iter(value.entries.copy().blocks), _stream_of, first)
     if kind is SortedSet:
         ranks = value.entries.copy()
@@ -255,15 +277,38 @@ def _packed(
     make: Callable[[Any], Any],
     first: bytes | None = None,
 ) -> Iterator[bytes]:
-    """The sizes of the items are not known, so each piece is sized after the one before."""
+    """Pack a collection's items in pieces of about PIECE_BYTES.
+
+    The sizes of the items are not known, so each piece is sized after the one before. That can be
+    far off: 2,000 names may be followed by 2,000 pictures. A piece that overflows is packed again,
+    beginning with a single item.
+    """
     yield first or packb([*head, *freeze(make([]))])
     count = 1
-    while some := list(islice(items, count)):
-        edit = packb([*head, *freeze(make(some))])
+    waiting: list[object] = []
+    while True:
+        waiting += islice(items, max(0, count - len(waiting)))
+        if not waiting:
+            return
+        piece = [*head, *freeze(make(waiting[:count]))]
+        edit = _pack_whole(piece) if count == 1 else packb_within(piece, 2 * PIECE_BYTES)
+        if edit is None:
+            count = 1
+            continue
+
+        del waiting[:count]
         count = max(
             1, min(8 * count, thresholds.move_piece_elements, count * PIECE_BYTES // len(edit))
         )
         yield edit
+
+
+def _pack_whole(edit: list[Any]) -> bytes:
+    """Pack an edit that cannot be divided. It may exceed a log entry, since it travels in parts."""
+    packed = packb_within(edit, sys.maxsize)
+    if packed is None:
+        raise CommandError("one of its elements has more than 2 GiB")
+    return packed
 
 
 # The target

@@ -17,7 +17,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._base.limits import BATCH_COMMANDS_MAX, NESTING_MAX, RECORD_BYTES_MAX
-from pyraft_fast._native._entry import HEADER_SIZE, Batch, decode_record, packb, unpackb
+from pyraft_fast._native._entry import (
+    HEADER_SIZE,
+    Batch,
+    decode_record,
+    packb,
+    packb_within,
+    unpackb,
+)
 from pyraft_fast.errors import CommandError, InvariantError, ProtocolError
 from tests.fuzz.fuzz_entry import (
     Edge,
@@ -199,6 +206,15 @@ def test_longer_forms_than_needed_are_read(data: bytes, value: Any) -> None:
 def test_bad_bytes_are_refused_with_the_place(data: bytes, why: str) -> None:
     with pytest.raises(ProtocolError, match=why):
         unpackb(data)
+
+
+@pytest.mark.parametrize("value", [7, "é" * 900, b"x" * 70_000, [0] * 600, {"a": ["b" * 40] * 9}])
+def test_a_callers_limit_is_exact(value: Any) -> None:
+    packed = packb(value)
+    assert packb_within(value, len(packed)) == packed
+    assert packb_within(value, len(packed) - 1) is packb_within(value, 0) is None
+    with pytest.raises(CommandError, match="set"):
+        packb_within([value, {1}], RECORD_BYTES_MAX)
 
 
 def test_claimed_sizes_make_nothing_large() -> None:

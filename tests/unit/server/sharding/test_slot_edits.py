@@ -1,20 +1,23 @@
 """Large and busy keys move as edits, and arrive as the source has them."""
 
+from decimal import Decimal
 from random import Random
 
 import pytest
 
+from pyraft_fast._base.limits import MIB, RECORD_BYTES_MAX
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.codes import STREAM, freeze
 from pyraft_fast._commands.state.stream_codes import shift_times
+from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._server.sharding import chunks, edits
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import KEY, STORE
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import CommandError, RaftException
 from tests.e2e.sharding.moves import moving as moving
 
 AHEAD_MS = 499_000  # the target's clock
@@ -262,6 +265,86 @@ def test_a_value_that_fits_into_no_entry_moves_in_parts(groups, monkeypatch):
     finish(source, target)
     assert contents(target) == contents(source)
     assert list(target.store.databases.enter(STORE).data) == [KEY]
+
+
+def store(group, key, value):
+    """Store a value as a handler does."""
+    group.store.agree(Agreement(LEVEL))
+    group.store.load_thawed(key, value, None)
+    group.router.touched.touch(key)
+
+
+UNPACKABLE = {"long number": 2**100, "half an emoji": "so good \ud83d", "decimal": Decimal("1.5")}
+
+
+@pytest.mark.parametrize("element", UNPACKABLE.values(), ids=UNPACKABLE)
+@pytest.mark.parametrize(
+    ("kind", "line"), [(RedisList, "lmove {a}from {a}to left right"), (RedisSet, "spop {a}from 60")]
+)
+def test_a_write_that_cannot_be_packed_succeeds_and_its_keys_are_copied_again(
+    groups, element, kind, line
+):
+    source, target = groups
+    store(source, "{a}from", kind([element, *map(str, range(60))]))
+    store(source, "{a}to", kind(map(str, range(60))))
+    while send(source, target):
+        pass
+    source.run(line)
+    finish(source, target)
+    assert contents(target) == contents(source)
+
+
+def test_a_field_that_cannot_be_packed_may_expire_during_the_move(groups):
+    source, target = groups
+    fields = [part for at in range(60) for part in (str(at), "kept", 10**9)]
+    store(source, "{a}hash", ExpiringHash.of_flat([2**100, "gone", 1010, *fields]))
+    while send(source, target):
+        pass
+    source.store.begin(1020)
+    finish(source, target)
+    assert list(target.store.find("{a}hash")) == [*map(str, range(60))]
+
+
+def test_large_items_behind_small_ones_move_in_small_pieces(groups, monkeypatch):
+    source, target = groups
+    monkeypatch.setattr(edits, "PIECE_BYTES", 10_000)
+    names = {f"name{at}": "" for at in range(40)}
+    store(source, "{a}album", names | {f"picture{at}": "x" * 9000 for at in range(40)})
+    verbs = set()
+    while source.router.touched or source.router.touched.has_edits:
+        chunk = source.changes()
+        verbs |= {edits.unpackb(edit)[0] for edit in chunk.edits}
+        target.log("put", "g0", 1, target.state.incoming.chunks, chunk, False)
+    finish(source, target)
+    assert verbs == {"add"}, "no piece was so large that it had to travel in parts"
+    assert contents(target) == contents(source)
+
+
+PICTURES = RECORD_BYTES_MAX // MIB + 1
+OVERSIZED = {
+    "behind a small item": lambda big: {"title": "", **dict.fromkeys(range(PICTURES), big * 2)},
+    "inside one item": lambda big: {"album": [big] * PICTURES},
+    "in no collection": lambda big: (big,) * PICTURES,
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("make", OVERSIZED.values(), ids=OVERSIZED)
+def test_a_value_moves_although_no_log_entry_could_hold_it(groups, monkeypatch, make):
+    source, target = groups
+    monkeypatch.setattr(thresholds, "moved_elements_max", 1000)
+    store(source, "{a}value", value := make("x" * MIB))
+    finish(source, target)
+    is_same = target.store.data["{a}value"] == value  # pytest would print both
+    assert is_same
+
+
+@pytest.mark.parametrize("value", [{1}, RedisList([*"x" * 60, {1}])], ids=["whole", "in pieces"])
+def test_a_value_that_cannot_be_stored_is_named(groups, value):
+    source, target = groups
+    store(source, "{a}faulty", value)
+    with pytest.raises(CommandError, match=r"key '\{a\}faulty' cannot be copied.*type set"):
+        finish(source, target)
 
 
 def test_a_failed_attempt_leaves_no_parts(groups):
