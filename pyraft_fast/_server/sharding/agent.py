@@ -28,9 +28,16 @@ from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.siblings import Siblings, is_launched
 from pyraft_fast._server.sharding.state import FIRST, State
-from pyraft_fast._server.sharding.topology import ListingUpdate
+from pyraft_fast._server.sharding.topology import ListingUpdate, voters_needed
 from pyraft_fast._server.sharding.trust import ADVICE, Trust
-from pyraft_fast.errors import SURELY_NOT, CommandError, ConfigError, RaftException, Uncertain
+from pyraft_fast.errors import (
+    SURELY_NOT,
+    CommandError,
+    ConfigError,
+    RaftException,
+    TryAgain,
+    Uncertain,
+)
 from pyraft_fast.future import Future
 
 TICK_SECONDS: Final = 0.1
@@ -184,13 +191,32 @@ class Agent:
         return store.level >= SCRIPT_BUDGETS and steps not in (0, base_steps(store.databases))
 
     async def _deal(self, group: int) -> None:
-        """A share is dealt only once, so it waits until its move can succeed."""
+        """A share is dealt only once, so it waits until its move is safe and can succeed."""
         try:
+            self._check_voters(group)
             await check_target(self.replica, self.links, group)
         except RaftException as error:
             self._warn_rarely(f"group {group} has not got its slots yet: {error}")
         else:
             await self.replica.log("deal", group)
+
+    def _check_voters(self, group: int) -> None:
+        """Raise TryAgain unless another group survives as many failures as this one.
+
+        In a rolling restart that adds `--groups`, the first host founds the new groups alone. If
+        they got their slots then, that host would have the only copy of most keys.
+        """
+        report = self._router.topology.reports.get(group)
+        if report is None or not report.voters:
+            raise TryAgain("it has not reported its voters; finish its upgrade")
+        needed = voters_needed(len(self.replica.voters()))
+        if len(report.voters) < needed:
+            raise TryAgain(
+                f"it has {len(report.voters)} of the {needed} voters that it needs to be as safe "
+                "as group 0. Start its other nodes, or move slots with pyraft-fast rebalance"
+            )
+        if not set(report.voters).isdisjoint(report.down):
+            raise TryAgain("one of its voters is not ready; start or remove that node")
 
     def _move_slots(self, state: State) -> None:
         replica, now = self.replica, self.replica.loop.time()

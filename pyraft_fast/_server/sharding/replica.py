@@ -130,6 +130,10 @@ class Replica(ABC):
         """Whether this group has a node with that id."""
         return any(member["nid"] == nid for member in self.members())
 
+    def voters(self) -> list[str]:
+        """The ids of this group's voters, in order."""
+        return sorted(member["nid"] for member in self.members() if member["role"] == "voter")
+
     def log(self, verb: str, *arguments: object) -> Future:
         """Write one of the entries in `entries` or `moves`."""
         return self.propose([ENTRY, verb, encode(arguments)])

@@ -40,12 +40,21 @@ class Report(Struct):
     script_steps: int = 0  # see `shared.adopt_script_steps`
     raft_cluster: int = 0  # the id; release 0.9 sends none
     replaced: list[int] = field(default_factory=list)  # the ids that `recover` has given up
+    voters: list[str] = field(default_factory=list)  # ids of members; release 0.10 sends none
 
 
 class ListingUpdate(Listing):
     """A group's request to be listed with other members."""
 
     raft_cluster: int = 0  # as in a `Report`
+
+
+def voters_needed(source_voters: int) -> int:
+    """The fewest voters that keep keys as safe as a group with so many does.
+
+    Four voters survive one failure, and so do three. Two survive none, but keep a second copy.
+    """
+    return source_voters if source_voters <= 2 else source_voters - 1 + source_voters % 2
 
 
 class Topology:
@@ -114,6 +123,11 @@ class Topology:
     def awaited(self) -> set[int]:
         """The groups that have neither confirmed their addresses nor been given up."""
         return self.unconfirmed - self.lost
+
+    @property
+    def first_raft_cluster(self) -> int:
+        """The id of group 0's Raft cluster, or 0 until that group has reported."""
+        return self.reports[FIRST].raft_cluster if FIRST in self.reports else 0
 
     def slots_of(self, number: int) -> Slots:
         """The slots of a group."""

@@ -150,6 +150,7 @@ class TopologyView:
                     "leader_id": report.members[0].id,
                     "addresses": [member.address for member in report.members],
                     "slots": [list(ends) for ends in slots.ranges],
+                    "voters": len(report.voters),
                 }
             )
             for number, report, slots in self._groups

@@ -11,7 +11,7 @@ import argparse
 import contextlib
 import sys
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TextIO
 
@@ -21,6 +21,7 @@ from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._server.sharding.gossip import STOPPING_ADVICE
 from pyraft_fast._server.sharding.slots import Slots
 from pyraft_fast._server.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
+from pyraft_fast._server.sharding.topology import voters_needed
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,
@@ -91,8 +92,11 @@ def run(argv: Sequence[str], out: TextIO) -> int:
         # An interrupted run may have left a move under way. Plan only when that has ended.
         for group, client in clients.items():
             _finished_moves(client, partial(_show, progress, f"group {group} is busy", 0, 0))
-        owned = {group: Slots.of(_describe(clients[group])["slots"]) for group in groups}
+        rows = {group: _describe(clients[group]) for group in groups}
+        owned = {group: Slots.of(row["slots"]) for group, row in rows.items()}
         steps, done = plan(owned, args.remove), 0
+        for warning in _weaker_targets(steps, rows):
+            progress.warn(warning)
         total = sum(len(step.slots) for step in steps)
         for at, step in enumerate(steps, 1):
             progress.clear()
@@ -132,6 +136,18 @@ def _parser() -> argparse.ArgumentParser:
 def _describe(client: Client) -> Any:
     """Return the row of RAFT.GROUPS for the group that this client talks to."""
     return next(group for group in client.command("RAFT.GROUPS") if group["is_mine"])
+
+
+def _weaker_targets(steps: Sequence[Step], rows: Mapping[int, Any]) -> Iterator[str]:
+    """Warn of the moves to a group that survives fewer failures than their source."""
+    for step in steps:
+        # Release 0.10 does not count the voters.
+        source, target = (rows[group].get("voters", 0) for group in (step.source, step.target))
+        if 0 < target < voters_needed(source):
+            yield (
+                f"group {step.target} has fewer voters than group {step.source}, {target} against "
+                f"{source}, so the keys that move there are less safe"
+            )
 
 
 def _show(progress: ProgressLine, title: str, done: int, total: int, move: dict[str, Any]) -> None:
