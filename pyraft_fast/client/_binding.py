@@ -49,6 +49,7 @@ class NodeIdentity(NamedTuple):
     is_serving: bool = False  # it knows a leader; always False if read from INFO
     ancestors: tuple[str, ...] = ()  # the Raft clusters that `group` was made from
     replaced: tuple[str, ...] = ()  # those of them that an operator has given up, with `recover`
+    first_group: str = ""  # the id of group 0's Raft cluster, if the node has groups and knows it
 
     @classmethod
     def from_hello(cls, reply: Any) -> NodeIdentity | None:
@@ -67,6 +68,7 @@ class NodeIdentity(NamedTuple):
             is_serving=bool(reply["serving"]),
             ancestors=ancestors,
             replaced=tuple(f"{one:016x}" for one in replaced),
+            first_group=reply.get("first_group", ""),
         )
 
     @classmethod
@@ -107,7 +109,7 @@ class KnownCluster:
     """
 
     def __init__(self, *ids: str) -> None:
-        self.ids = set(ids)  # values of `NodeIdentity.cluster`; sharding adds a second one
+        self.ids = set(ids)  # values of `NodeIdentity.cluster`, which changes with sharding
         self.groups = set(ids)  # its Raft clusters, by which descendants name it
         self.ancestors: set[str] = set()  # the Raft clusters that its data came from
         self.replaced: set[str] = set()  # those of them that were given up with `recover`
@@ -120,13 +122,14 @@ class KnownCluster:
         if node.group in self.replaced:
             return False
 
-        # When a cluster is sharded later, its id lives on as that of group 0, and the whole gets a
-        # new one. It is still the same cluster, so we accept both.
-        if node.group in self.ids:
+        # When a cluster is sharded, its id lives on as that of group 0, and the whole gets a new
+        # one. CLUSTER UNGROUP drops that again. So a Raft cluster that we know stays ours, whatever
+        # it calls the whole. We note group 0's id even if we only ever talk to other groups.
+        if node.group in self.ids or node.group in self.groups:
             self.ids.add(node.cluster)
         if node.cluster not in self.ids:
             return False
-        self.groups.add(node.group)
+        self.groups.update(filter(None, (node.group, node.first_group)))
         self.ancestors.update(node.ancestors)
         self.replaced.update(node.replaced)
         return True

@@ -20,11 +20,11 @@ comes `finish_handshake`. The client may use the connection only if none of the 
 Three objects from other modules hold parts of the state:
 
 - `binding.cluster` is the `KnownCluster` to which the client belongs. Its `ids` are empty until
-  `binding.begin` chooses a cluster, and then hold that cluster's id. A cluster that is sharded
-  later gains a second id, and the first lives on as that of group 0. So `recognizes` accepts a node
-  whose cluster id or group id is among them. Other nodes are rejected, unless `investigate` finds
-  that their cluster has replaced ours, as when all given addresses that answer lead to a recovered
-  node. The client then gets a new `KnownCluster`. `_binding` has the full rules.
+  `binding.begin` chooses a cluster, and then hold that cluster's id. That id changes when the
+  cluster gets or loses its groups, but that of group 0 stays. So `recognizes` accepts a node whose
+  cluster id or group id it knows. Other nodes are rejected, unless `investigate` finds that their
+  cluster has replaced ours, as when all given addresses that answer lead to a recovered node. The
+  client then gets a new `KnownCluster`. `_binding` has the full rules.
 - `map` knows the members of each group, and the owner of each slot. For a group in `stale_groups`,
   `group_of` returns None until a handshake has fetched the map again.
 - `clock` converts our time to the cluster's, because the cluster checks a write's deadline by its
@@ -418,6 +418,9 @@ class ClusterState:
         """
         if member == self.current:
             members = self.members
+            if not self.map.is_sharded:
+                # After CLUSTER UNGROUP, the given addresses may all be those of removed groups.
+                members = list(dict.fromkeys(chain(members, self.map.members.get(0, ()))))
             at = members.index(member) + 1 if member in members else 0
             self.current = members[at % len(members)]
             if member in self.given and self.current not in self.given:

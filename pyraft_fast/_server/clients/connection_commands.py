@@ -98,17 +98,20 @@ def _identity(connection: Connection) -> dict[str, object]:
 
     `group` is the id of this Raft cluster, and `cluster` the id that all groups share. Without
     groups they are equal, and either is "" until it is known. `ancestors` are the Raft clusters
-    from whose data this one was made.
+    from whose data this one was made. `first_group` is the `group` of group 0, which remains if the
+    cluster gives up its groups.
     """
     front = connection.front
-    members, groups = front.members(), front.dispatch_table.router.state
+    members, router = front.members(), front.dispatch_table.router
     group = f"{members.cluster:016x}" if members.cluster else ""
     cluster = group
     if front.gate.mode == "cluster":
-        cluster = "" if groups is None else groups.cluster
+        cluster = "" if router.state is None else router.state.cluster
+    first_group = router.topology.first_raft_cluster
     return {
         "cluster": cluster,
         "group": group,
+        "first_group": f"{first_group:016x}" if first_group else "",
         "node": front.host.nid,
         "members": len(members.members),
         "serving": int(front.proposer.serving),
