@@ -35,6 +35,7 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
+from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.handlers import numbers
 from pyraft_fast._commands.handlers.calls import HandlerRun
 from pyraft_fast._commands.handlers.signatures import table_of
@@ -148,7 +149,9 @@ class RaftNode(NodeContextManager):
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
         self._sender = ProgramSender(self)
-        self._supervisor = TaskSupervisor(self, self.engine.submit, settings.leader_tasks)
+        self._supervisor = TaskSupervisor(
+            self, self.engine.submit, settings.leader_tasks, self._is_in_later_group
+        )
         if self._supervisor:
             self.machines.add(TaskLock)
             self.engine.on_event = self._supervisor.wake
@@ -277,15 +280,8 @@ class RaftNode(NodeContextManager):
     # Routes hold on to these three, and a test cluster may replace what they use later.
 
     def _find(self, machine: type[Machine]) -> Machine:
-        try:
-            return self.machines.find(machine)
-        except ConfigError:
-            if not self.settings.group_number:
-                raise
-        raise ConfigError(
-            f"machines run only in group 0, so call {machine.__name__} through a Client, or only "
-            "where node.settings.group_number is 0"
-        )
+        self._check_group(machine)
+        return self.machines.find(machine)
 
     def _ask(
         self,
@@ -302,6 +298,30 @@ class RaftNode(NodeContextManager):
         if self._is_left_to_server():  # no retry could help
             return self.engine.submit(words)
         return self._sender.retry(words, blocks, timeout)
+
+    def _is_in_later_group(self) -> bool:
+        """Whether the log, or else `--group`, puts this node in a group other than 0."""
+        router = self.command_gate.router
+        state = None if router is None else router.state
+        return bool(self.settings.group_number if state is None else state.number)
+
+    def _check_group(self, machine: type[Machine]) -> None:
+        if self._is_in_later_group():
+            raise ConfigError(
+                f"machines run only in group 0, so call {machine.__name__} through a Client, or "
+                "only on the nodes of that group"
+            )
+
+    def _read_machine(
+        self, machine: type[Machine], name: str, function: Callable[[], object]
+    ) -> PendingRead:
+        """Check each read of a feed or a condition, since a new node learns its group late."""
+
+        def checked() -> object:
+            self._check_group(machine)
+            return function()
+
+        return self.engine.read(name, checked)
 
     def changes(
         self,
@@ -320,7 +340,8 @@ class RaftNode(NodeContextManager):
         if not self.engine.running and self.engine.remote is None:
             self._feed.keep()
         position = None if since is None else read_position(since)
-        return Changes(self.machines, machine, self.engine.read, position, lazy, backlog_bytes)
+        read = partial(self._read_machine, machine)
+        return Changes(self.machines, machine, read, position, lazy, backlog_bytes)
 
     def until(
         self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None
@@ -330,7 +351,8 @@ class RaftNode(NodeContextManager):
         The condition runs like a `@read` whenever the machine changes. Returns its value, or raises
         TimeoutError after `seconds`.
         """
-        return until(self.engine.read, self.machines, machine, condition, seconds)
+        read = partial(self._read_machine, machine)
+        return until(read, self.machines, machine, condition, seconds)
 
     def catch_up(self) -> Future:
         """Await this to wait until the node has every acknowledged write, at any read level.
@@ -548,7 +570,7 @@ class RaftNode(NodeContextManager):
 
     def config_get(self) -> dict[str, str]:
         """The settings that CONFIG GET shows."""
-        return show_settings(self.settings)
+        return show_settings(self.settings, self.command_gate.router is not None)
 
     def config_set(self, name: str, value: str) -> None:
         """Change a setting at run time. Raises CommandError if it cannot be changed."""

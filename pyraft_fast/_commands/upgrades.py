@@ -203,6 +203,23 @@ class MachineVersions:
         return None
 
 
+class RetiredMachines(MachineVersions):
+    """The machines of a node that may not run them. It offers, migrates and reports none.
+
+    Its log may still have steps of their migrations, which only their classes can replay.
+    """
+
+    def __init__(self, machines: MachineVersions) -> None:
+        self._machines = machines
+
+    def examine(self) -> NodeOffers:
+        self._machines.examine()
+        return {}
+
+    def step_handler(self, command: str, accepts_changes: bool) -> Callable[..., object] | None:
+        return self._machines.step_handler(command, accepts_changes)
+
+
 class VersionedMachines(Protocol):
     """A node's `Machines`, as the serving side sees them."""
 

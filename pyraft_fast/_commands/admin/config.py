@@ -83,7 +83,7 @@ def do_config(node: AdminHost, words: Words) -> Reply | Future:
 
 
 def _get(node: AdminHost, patterns: Words) -> Map:
-    shown = show_settings(node.settings)
+    shown = show_settings(node.settings, node.command_gate.router is not None)
     shown[BASE_STEPS] = str(base_steps(node.store.databases) or SCRIPT_STEPS_MAX)
     found: dict[str, str] = {}
     for pattern in map(str, patterns):
@@ -138,10 +138,11 @@ def _read_base_steps(node: AdminHost, text: str) -> str:
         raise _refusal(BASE_STEPS, str(error)) from None
 
 
-def show_settings(settings: Settings) -> dict[str, str]:
+def show_settings(settings: Settings, is_grouped: bool = False) -> dict[str, str]:
     """Every parameter that CONFIG knows, with its value as a string."""
     theirs = {name: parameter.value for name, parameter in PARAMETERS.items()} | settings.hints
-    theirs["cluster-enabled"] = "no" if settings.group_number is None else "yes"
+    is_grouped = is_grouped or settings.group_number is not None
+    theirs["cluster-enabled"] = "yes" if is_grouped else "no"
     older = {older: theirs[name] for older, name in ALIASES.items()}
     return {**theirs, **older, **settings.shown(), log_level.NAME: log_level.show()}
 

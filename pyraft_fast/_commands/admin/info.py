@@ -81,6 +81,7 @@ _RAFT_LINES: Final = {
     "machines_waiting": "machines_waiting",
     "machines_refused": "machines_refused",
     "machines_unclaimed": "machines_unclaimed",
+    "machines_stranded": "machines_stranded",
     "slots_disputed": "slots_disputed",
     "commit_index": "commit_index",
     "applied_index": "index",

@@ -31,14 +31,24 @@ class BufferLimits:
         self.input_bytes_max = INPUT_BYTES_MAX
         self._bulk_bytes_max = BULK_BYTES_MAX
         self._command_bytes_max = COMMAND_BYTES_MAX
+        self._is_grouped = False
         self._over_since: dict[int, float] = {}  # the clients above their soft limit, by id
+
+    def set_grouped(self, is_grouped: bool, settings: Settings) -> None:
+        """Say whether this node belongs to a group, and choose the limits again."""
+        self._is_grouped = is_grouped
+        self.choose(settings)
 
     def choose(self, settings: Settings) -> None:
         """Apply the configured limits. Existing clients keep the parsers that they have."""
         self.output = output_limits_of(settings.output_limits)
         # Groups move whole keys to each other through the clients' port. A lower input limit could
         # stop such a move, so a node of a group ignores these settings.
-        if settings.group_number is None:
+        if self._is_grouped:
+            self.input_bytes_max = INPUT_BYTES_MAX
+            self._bulk_bytes_max = BULK_BYTES_MAX
+            self._command_bytes_max = COMMAND_BYTES_MAX
+        else:
             self.input_bytes_max = settings.input_bytes_max
             self._bulk_bytes_max = min(settings.bulk_bytes_max, BULK_BYTES_MAX)
             self._command_bytes_max = min(settings.input_bytes_max, COMMAND_BYTES_MAX)

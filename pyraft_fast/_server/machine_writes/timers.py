@@ -76,6 +76,10 @@ class TimerDriver:
             self._leads = leads
             self._schedule_round(0 if leads else None)
 
+    def retire(self) -> None:
+        """Call no timer from now on, because this node may not run machines."""
+        self._machines = MachineVersions()
+
     def second_passed(self, may_step_in: bool) -> None:
         """Warn about timers that cannot run, and look for those that nobody has run."""
         with self._host.data_lock:

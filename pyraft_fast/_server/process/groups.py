@@ -15,6 +15,9 @@ The router calls `_changed` whenever its `state` changes. That is None in a plai
 it has the group's `number`, its `owned` slots, and in `export` the move that is taking slots away,
 if any. The *served* slots are the owned ones that are not frozen. `settings.group_number` is None
 unless this node's own flags ask for a group.
+
+Those flags only found a group. A member's role is that of the log which it holds: a node that joins
+group 1 with nothing but `-e` gives up its machines when it applies the group's first entry.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Protocol, cast
 
+from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
@@ -33,6 +37,8 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.waiters import Waits
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.host import Host
+from pyraft_fast._server.machine_writes.timers import TimerDriver
+from pyraft_fast._server.process.restored_machines import TASK_LOCK
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast._server.sharding.interface import (
@@ -47,7 +53,7 @@ from pyraft_fast._server.sharding.interface import (
     TopologyView,
     group_logs,
 )
-from pyraft_fast.errors import ConfigError, RaftException
+from pyraft_fast.errors import ConfigError, RaftException, TryAgain
 from pyraft_fast.future import Future
 
 
@@ -60,6 +66,7 @@ class GroupHost(Protocol):
     shard: Shard
     front: Front
     readiness: Readiness
+    timers: TimerDriver
     waits: Waits
     status: dict[str, Any]
 
@@ -95,6 +102,7 @@ class GroupReplica(Replica):
         agent = self.agent = Agent(self)
         self.router.commands = GroupCommands(agent).table()
         self._gate.router = self.router
+        self._service.front.limits.set_grouped(True, self.settings)
         # Published messages must reach the other groups. So must an element that was popped for a
         # client that has left, if its slot has moved before we can put it back.
         self.host.store.channels.forward = agent.forwarder.publish
@@ -111,8 +119,33 @@ class GroupReplica(Replica):
             self._gate.router = self.router
             return
         agent.stop()
+        self._service.front.limits.set_grouped(False, self.settings)
         self.agent, self.router.commands = None, {}
         self.host.store.channels.forward = self._service.waits.put_back_elsewhere = None
+
+    def _retire_machines(self) -> None:
+        """Become what `--group` would have made this node, since only group 0 runs machines."""
+        self._shard.versions.retire_machines()
+        self._service.timers.retire()
+        # The program may have called a machine already. Such calls wait until the node has caught
+        # up, so none has run yet.
+        error = TryAgain("this node has just learned its group; the command was not executed")
+        self._shard.refuse_unsent(error)
+        self._service.waits.end_all(error)  # or blocking calls would be tried again
+
+    def stranded_machines(self) -> list[str]:
+        """The machines that have data in this group, although only group 0 runs machines.
+
+        Up to release 0.10, a member that was started without `--group` ran a second set of them.
+        """
+        state, databases = self.router.state, self.host.store.databases
+        if state is None or state.number == FIRST:
+            return []
+        return [
+            machine
+            for machine in sorted(databases.enter(MACHINES).data.keys() - {TASK_LOCK})
+            if any(databases.enter(name).data for name in databases.store_names_of(machine))
+        ]
 
     def _announce(self) -> None:
         has_keys = any(store.data for store in self.host.store.databases.selectable())
@@ -134,8 +167,10 @@ class GroupReplica(Replica):
         # Stay silent while catching up, or each replay of the log would announce the change again.
         if not self._is_grouped and state.number == FIRST and self._availability.is_current:
             self._announce()
+        if not self._is_grouped and state.number != FIRST and not self.settings.group_number:
+            self._retire_machines()
         self._is_grouped = True
-        if self.agent is None:  # another node has turned this cluster into group 0
+        if self.agent is None:  # this node's flags have said nothing of groups
             try:
                 self._begin()
             except ConfigError as error:

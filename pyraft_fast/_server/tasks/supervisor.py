@@ -62,15 +62,23 @@ class SupervisorHost(Protocol):
 
 
 class TaskSupervisor:
-    """Manages one node's leader tasks, if it has any. Thread-safe."""
+    """Manages one node's leader tasks, if it has any. Thread-safe.
+
+    `is_barred` tells whether the node is in a group that runs no leader tasks.
+    """
 
     def __init__(
-        self, node: SupervisorHost, submit: Callable[[list[Any]], Future], tasks: Sequence[Task]
+        self,
+        node: SupervisorHost,
+        submit: Callable[[list[Any]], Future],
+        tasks: Sequence[Task],
+        is_barred: Callable[[], bool] = lambda: False,
     ) -> None:
         for task in tasks:
             check_task(task)
         self._node = node
         self._tasks = tuple(tasks)
+        self._is_barred = is_barred
         self._task_lock: Any = Calls(TaskLock, submit)
         self._owner = ""
         self._wakeup = threading.Event()  # wakes the thread
@@ -115,7 +123,7 @@ class TaskSupervisor:
     def _run(self) -> None:
         while not self._is_ending:
             self._wakeup.clear()
-            if self._node.state != "l":
+            if self._node.state != "l" or self._is_barred():
                 self._wakeup.wait()
                 continue
             asked = steady_seconds()

@@ -91,6 +91,7 @@ from pyraft_fast._commands.upgrades import (
     MIGRATE,
     MachineVersions,
     NodeOffers,
+    RetiredMachines,
     VersionedMachines,
     is_converting,
 )
@@ -345,6 +346,20 @@ class Versions:
             self.announce()
             self.consider()
         self.find_foreign()
+
+    def retire_machines(self) -> None:
+        """Become a node whose program has no machines. Their stored data stay as they are."""
+        machines, worker = self.machines, self.host.worker_map[0]
+        self.machines = RetiredMachines(machines)
+        self.loop.call_soon(machines.drive, False)  # an entry is being applied now
+
+        # Drop the classes and their commands in one step. An announcement with only the commands
+        # would make the leader take them for plain handlers.
+        offers = {key: one for key, one in self.mine.offers.items() if not machines.machine_of(key)}
+        self.mine = Program(LEVEL, offers)
+        for name in [spec.name for spec in worker.table.own_specs() if spec.machine]:
+            del worker.handler[name]
+        self.announce()
 
     def agreed(self) -> None:
         """React to a new agreement."""

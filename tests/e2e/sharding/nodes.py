@@ -35,7 +35,7 @@ class Groups:
         """A running node of a group."""
         return self.groups[number].running()[0]
 
-    def add(self, *flags, program=("-m", "pyraft_fast")):
+    def add(self, *flags, program=("-m", "pyraft_fast"), env=None):
         number = len(self.groups)
         group = Cluster(self.folder / f"group{number}", self.size, program)
         self.groups.append(group)
@@ -43,7 +43,9 @@ class Groups:
         for node in group.nodes:
             members = ",".join(f"{one.nid}/{one.addr}" for one in group.nodes)
             given = [flag.format(port=node.port) for flag in (*self.flags, *flags)]
-            node.start("-e", members, "--group", str(number), *seeds * bool(number), *given)
+            node.start(
+                "-e", members, "--group", str(number), *seeds * bool(number), *given, env=env
+            )
         return group
 
     def ask(self, number, *words):
