@@ -17,6 +17,8 @@ from pyraft_fast._commands.state.full_checks import advice_on_faults
 from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
+from pyraft_fast._server.sharding.state import FIRST
+from pyraft_fast._server.sharding.topology import voters_needed
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ANSWER_SECONDS, ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
@@ -45,10 +47,16 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
 UNCLAIMED: Final = "these machines have data, but no class in a node's program"
 UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
 MIXED_PROCESSORS: Final = "scripts may give different results, because the nodes' processors differ"
+OUTSIDER: Final = "belongs to another cluster, and has other data"
+STRANDED: Final = (
+    "a group other than 0 has once run its own copy of these machines. Their data are kept until "
+    "that group is removed, and `pyraft-fast state` shows them at a member without --group"
+)
 UNSAVED: Final = (
     "could not write its last snapshot, so its Raft log cannot shrink; fix the cause that it has "
     "logged, and send it BGSAVE"
 )
+TOLERANT_VOTERS: Final = 3  # the fewest that survive a failure
 ASKED_AT_ONCE: Final = 32
 CONNECT_SECONDS: Final = 0.5
 REFRESH_SECONDS_MAX: Final = 2.0  # a node refreshes its view of its peers every second
@@ -120,20 +128,75 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
     me = info.get("raft_node_addr", str(member))
     others = [*{address for part in parts for address in part} - {me, *listed}]
     infos = listed | _raft_infos(named, others) | {me: info}
+    strangers = [address for group in groups for address in _strangers(group, infos)]
+    own_infos = infos | {address: Info() for address in strangers}
     for group in groups:  # the other groups know only who is ready
-        group["down"] = [address for address in group["down"] if not infos[address]]
+        group["down"] = [address for address in group["down"] if not own_infos[address]]
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
+    _add_resilience(status, own_infos)
     given = {*map(str, named.members)}
     for one in status["members"]:
         address = one["address"]
         _correct(status, one, infos.get(address, {}), address in given, info["raft_ready"] != "1")
-    expected = [] if is_guessed else named.members
-    outsiders = [] if groups else [*_outsiders(expected, listed, member, info)]
-    for problem in outsiders:
+
+    # The members of other groups are in other Raft clusters, but they are no outsiders.
+    grouped = {address for group in groups for address in group["members"]}
+    expected = [] if is_guessed else [one for one in named.members if str(one) not in grouped]
+    listed = {at: one for at, one in listed.items() if one.get("raft_node_addr", at) not in grouped}
+    outsiders = [f"{address} {OUTSIDER}" for address in strangers]
+    for problem in (*outsiders, *_outsiders(expected, listed, member, info)):
         status["problems"].append(problem)
         status["health"] = status["health"].replace("healthy", "degraded")
     return status
+
+
+def _strangers(group: dict[str, Any], infos: dict[str, Info]) -> list[str]:
+    """The addresses of a group's members at which a node of another Raft cluster answers."""
+    ids = {at: infos[at]["raft_cluster_id"] for at in group["members"] if _standing(infos[at])[1]}
+    # The leader is listed first, and so wins a tie.
+    own_id = max(ids.values(), key=[*ids.values()].count, default="")
+    return [address for address, cluster in ids.items() if cluster != own_id]
+
+
+def _add_resilience(status: dict[str, Any], infos: dict[str, Info]) -> None:
+    """Add each group's voters, and how many of them may fail. Both are None if it does not answer.
+
+    A cluster is only as safe as its weakest group. One node for each group is a valid choice. But
+    if one group has three voters and another has two, some host was probably left out.
+    """
+    groups = status["groups"]
+    for group in groups:
+        members = [infos[address] for address in group["members"] if infos[address]]
+        group["voters"], group["spare"] = _count_voters(members)
+
+    counted = [group for group in groups if group["voters"]]
+    most = max((group["voters"] for group in counted), default=0)
+    for group in counted:
+        number, voters = group["group"], group["voters"]
+        if voters >= voters_needed(min(most, TOLERANT_VOTERS)):
+            continue
+        text = f"group {number} has {voters} voter{'s' * (voters > 1)}, while another has {most}"
+        if group["slots"] or number == FIRST:
+            problem = f"{text}, so it survives no failure; add nodes, or check their --groups"
+            status["health"] = status["health"].replace("healthy", "degraded")
+        else:  # a rolling restart that adds groups waits for health after each host
+            problem = f"{text}; add nodes to it before it gets slots"
+        status["problems"].append(problem)
+
+
+def _count_voters(members: list[Info]) -> tuple[int | None, int | None]:
+    """From its members' INFO, count a group's voters, and the ready ones beyond a majority."""
+    if not members:
+        return None, None
+    view = max(members, key=lambda info: (_standing(info), info["raft_role"] == "leader"))
+    # A member's own answer is newer than what the leader has heard from it.
+    peers = (_member(peer, "") for peer in _listed(view, "raft_peer"))
+    is_ready = {peer["id"]: peer["state"] == "ready" for peer in peers}
+    is_ready |= {info["raft_node_id"]: info["raft_ready"] == "1" for info in members}
+    voters = [nid for nid in view["raft_voters"].split(",") if nid]
+    ready_count = sum(is_ready.get(nid, False) for nid in voters)
+    return len(voters), max(0, ready_count - (len(voters) // 2 + 1))
 
 
 def _refreshed(named: ParsedAddresses, member: Address, info: Info) -> Info:
@@ -166,7 +229,7 @@ def _outsiders(
     """Listed nodes outside the cluster of `member`, which may have lost its files and be new."""
     for other, theirs in listed.items():
         if _standing(theirs)[1] and theirs["raft_cluster_id"] != info["raft_cluster_id"]:
-            yield f"{other} belongs to another cluster, and has other data"
+            yield f"{other} {OUTSIDER}"
     is_alone = info["raft_role"] == "leader" and not any(_listed(info, "raft_peer"))
     for other in map(str, expected):
         if is_alone and other != str(member) and not listed.get(other):
@@ -269,6 +332,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     warnings = [f"{MIXED_PROCESSORS}: {listed}" for listed in kinds if "," in listed]
     unclaimed = (info.get("raft_machines_unclaimed") for info in infos.values())
     warnings += [f"{UNCLAIMED}: {names}" for names in unclaimed if names]
+    stranded = (info.get("raft_machines_stranded") for info in infos.values())
+    warnings += [f"{STRANDED}: {machines}" for machines in stranded if machines]
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems, *warnings])]
     is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}
     # A member that is ready may be out of our reach.
@@ -355,7 +420,9 @@ def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[st
     has_leader = any(member["id"] == leader for member in up) and 2 * len(up) > len(voters)
     if not has_leader or any(group["slots"] and not group["leader"] for group in groups):
         health = "unavailable"
-    elif any(member["state"] != "ready" for member in members) or any(g["down"] for g in groups):
+    elif any(member["state"] != "ready" for member in members) or any(
+        group["down"] or not group["leader"] for group in groups
+    ):
         health = "degraded"
     else:
         health = "healthy"
@@ -413,10 +480,17 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     ]
     yield from _table("NODE ADDRESS ROLE STATE LAG", members)
     groups = [
-        [row["group"], row["leader"], row["slots"], len(row["members"]), ",".join(row["down"])]
+        [
+            row["group"],
+            row["leader"],
+            row["slots"],
+            len(row["members"]),
+            row["spare"],
+            ",".join(row["down"]),
+        ]
         for row in status["groups"]
     ]
-    yield from _table("GROUP LEADER SLOTS MEMBERS DOWN", groups)
+    yield from _table("GROUP LEADER SLOTS MEMBERS SPARE DOWN", groups)
     machines = [[row["name"], row["version"] or None, row["items"]] for row in status["machines"]]
     yield from _table("MACHINE VERSION ITEMS", machines)
 

@@ -168,6 +168,7 @@ WELL = "up=True,contact_ms=20,ready=True,lag=0"
         ("up=False,contact_ms=20", "up=False,contact_ms=-1", [], "unavailable"),
         (WELL, WELL, [{"slots": 9, "leader": "a:1", "down": ["b:1"]}], "degraded"),
         (WELL, WELL, [{"slots": 9, "leader": None, "down": []}], "unavailable"),
+        (WELL, WELL, [{"slots": 0, "leader": None, "down": []}], "degraded"),
     ],
 )
 def test_health_follows_from_members_and_groups(
@@ -360,6 +361,7 @@ def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any, why
 
     addresses = ["127.0.0.1:2", "127.0.0.1:3"]
     group = {"slots": 1, "leader": addresses[0], "members": addresses, "down": addresses}
+    group["group"] = 1
     named = SimpleNamespace(members=[parse_address("127.0.0.1:1")])
     monkeypatch.setattr(status, "ask", ask)
     monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
@@ -367,6 +369,48 @@ def test_status_asks_the_members_of_a_group_that_seem_down(monkeypatch: Any, why
     found = status.fetch(named)
     assert (found["health"], group["down"]) == ("unavailable", ["127.0.0.1:3"])
     assert found["problems"] == [f"127.0.0.1:2 is not ready: {why}"]
+
+
+@pytest.mark.parametrize(
+    ("voters", "slots", "health", "spare", "said"),
+    [
+        ((1, 1), 9, "healthy", [0, 0], ""),
+        ((5, 3), 9, "healthy", [2, 1], ""),
+        ((3, 2), 9, "degraded", [1, 0], "group 1 has 2 voters, while another has 3, so it"),
+        ((1, 3), 9, "degraded", [0, 1], "group 0 has 1 voter, while another has 3, so it"),
+        ((3, 1), 0, "healthy", [1, 0], "add nodes to it before it gets slots"),
+    ],
+)
+def test_status_names_a_group_that_is_weaker_than_the_others(
+    monkeypatch: Any, voters: tuple[int, int], slots: int, health: str, spare: list[int], said: str
+) -> None:
+    def ask(named: Any, member: Any, *words: Any, **options: Any) -> str:
+        group, nid = divmod(member.port, 10)  # the node 127.0.0.1:12 is the second of group 1
+        nids = range(1, voters[group] + 1)
+        peers = [
+            f"raft_peer{peer}:nid={peer},addr=127.0.0.1:{10 * group + peer},role=voter,{WELL}"
+            for peer in nids
+            if peer != nid
+        ]
+        return (
+            f"raft_node_id:{nid}\nraft_ready:1\nraft_term:2\nraft_cluster_id:{group + 1}\n"
+            f"raft_role:{'leader' if nid == 1 else 'follower'}\nraft_leader_id:1\n"
+            f"raft_leader_addr:\ncluster_enabled:1\nraft_voters:{','.join(map(str, nids))}\n"
+        ) + "\n".join(peers)
+
+    groups = []
+    for number, count in enumerate(voters):
+        members = [f"127.0.0.1:{10 * number + nid}" for nid in range(1, count + 1)]
+        groups.append(
+            {"group": number, "slots": slots, "leader": members[0], "members": members, "down": []}
+        )
+    named = SimpleNamespace(members=[parse_address("127.0.0.1:1")])
+    monkeypatch.setattr(status, "ask", ask)
+    monkeypatch.setattr(status, "ask_any", lambda *_: (one := named.members[0], ask(named, one)))
+    monkeypatch.setattr(status, "_groups", lambda *_: groups)
+    found = status.fetch(named)
+    assert (found["health"], [group["spare"] for group in groups]) == (health, spare)
+    assert [said in problem for problem in found["problems"]] == [True] * bool(said)
 
 
 def test_status_asks_the_peers_of_a_node_that_is_cut_off(monkeypatch: Any) -> None:
