@@ -5,6 +5,8 @@ import functools
 from pyraft_fast._commands.data import strings
 from pyraft_fast._commands.handlers.signatures import Key, read_handler, write_handler
 
+BEADS = [bead for number in range(6) for bead in (f"bead{number}", 2**100 + number)]
+
 
 @write_handler
 def relay(node, key: Key, *words: str):
@@ -33,11 +35,18 @@ def mark(node, words):
     return len(marks)
 
 
+@write_handler
+def thread(node, key: Key):
+    """Stores a list of which every other element is too long for the log."""
+    node.data[key] = list(BEADS)
+    return len(BEADS)
+
+
 @read_handler
 def marks(node, key: Key):
     return node.data.get(f"{{{key}}}:count")
 
 
-HANDLERS = {"relay": relay, "stock": stock, "marks": marks}
+HANDLERS = {"relay": relay, "stock": stock, "marks": marks, "thread": thread}
 HANDLERS["borrow"] = [borrow, "we", 3, 0]
 HANDLERS["getdel"] = [mark, "we", 1, 1]  # it looks like the built-in command, which has one key

@@ -5,6 +5,9 @@
 Each group is an ordinary simulation with its own faults and Raft checks, and both share one clock.
 Calls between them are delayed, lost, or delivered after their caller has given up. Clients follow
 redirections, and every key's history must be linearizable.
+
+Group 1 is founded by one node, and must get no slots before it has three voters. The third node of
+each group has no flag about groups, and must not run its program's machine in group 1.
 """
 
 import asyncio
@@ -17,21 +20,27 @@ from functools import partial
 from random import Random
 from unittest.mock import patch
 
+from pyraft_fast import Machine, write
 from pyraft_fast._base.thresholds import thresholds
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.rules import TAGGED_SCALARS
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.sharding import agent, chunks, edits, links, mover
 from pyraft_fast._server.sharding.slots import ALL
 from pyraft_fast._server.sharding.state import FROZEN
 from pyraft_fast.errors import ReplyError
+from pyraft_fast.machines._machines import Machines
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
 from tests.sim import checks, group_handlers, lines, machine, patches, programs, run
+from tests.sim.group_handlers import BEADS
 from tests.sim.lines import LOST, is_doubtful
 from tests.sim.loop import World
 from tests.sim.programs import WORKERS
 from tests.sim.shape import Options
 from tests.unit.raft.invariants import require
 
+ALONE_SECONDS = 2.0  # that group 1 has one voter after it has joined
 FAULT_SECONDS, HEAL_SECONDS, PATIENCE_SECONDS = 8.0, 60.0, 3.0
 KEYS = [f"{sort}{number}" for sort in "rcl" for number in range(3)]  # registers, counters, locks
 # Counters inside collections: the commands that fill one, count up, and read the count.
@@ -53,12 +62,33 @@ COLLECTIONS = {
 RESTING = [f"rest{number}" for number in range(6)]  # written once, before the first move
 REFUSALS = ("MOVED", "TOOLATE", *lines.SURELY_NOT)
 LEFT_OUT = ("another program", "moved")  # groups that all change address at once lose each other
+UNFLAGGED = "3"  # the id of the node that learns its group from the log
+
+
+class Tally(Machine):
+    total: int = 0
+
+    @write
+    def add(self) -> int:
+        self.total += 1
+        return self.total
+
+
+class GroupHost(machine.SimHost):
+    """Like a `RaftNode`, it has the program's machine unless its flags name a later group."""
+
+    def __init__(self, node):
+        super().__init__(node)
+        self.worker = self.worker_map[0] = programs.new_worker(node.program)
+        self.machines = Machines(self)
+        if node.nid == UNFLAGGED or not node.simulation.number:
+            self.machines.add(Tally)
 
 
 class Group(run.Simulation):
     def __init__(self, world, number):
         with patch.object(run, "World", lambda _: world):
-            super().__init__(world.seed, Options(nodes=3, kinds=()))
+            super().__init__(world.seed, Options(nodes=1 if number else 3, kinds=()))
         self.number = number
         self.shape.weights.update(dict.fromkeys(LEFT_OUT, 0))
         # Moves take a dozen entries, so they need calmer spells than single commands do.
@@ -74,6 +104,13 @@ class Group(run.Simulation):
         made = machine.Machine(self, str(count), 100 * self.number + count)
         self.machines[made.nid] = made
         return made
+
+    def grow(self):
+        """Add a node. All nodes get `-e`, or one that loses its files would found a cluster."""
+        made = self.new_machine()
+        for one in self.machines.values():
+            one.ensemble = self.operator.listing(one)
+        made.start()
 
     @property
     def state(self):
@@ -135,6 +172,7 @@ class Pair:
         self.groups = [Group(self.world, number) for number in range(2)]
         self.groups[1].wakeups = self.groups[0].wakeups
         self.is_stormy = False
+        self.has_beads = seed % 5 < 3  # they need a high level, and other runs stay at a low one
         self.history, self.counts = [], Counter()
         self.spawn = self.groups[0].connections.spawn
 
@@ -155,7 +193,10 @@ class Pair:
         return Link(self, found.simulation.connections.dial(found), silence)
 
     def settings(self, *placed, **given):
-        number = patches.current().machine.simulation.number
+        node = patches.current().machine
+        if node.nid == UNFLAGGED:
+            return Settings(*placed, **given)
+        number = node.simulation.number
         seeds = ",".join(one.addr for one in self.groups[0].machines.values()) if number else None
         return Settings(*placed, **given, group_count=2, group_number=number, group_seeds=seeds)
 
@@ -232,6 +273,15 @@ class Pair:
                 if await self.send(group.leader(), [name, key, *arguments]) == [len(BALLAST)]:
                     return
 
+    async def thread_beads(self):
+        for group in self.groups:
+            while not group.leader() or group.leader().host.store.level < TAGGED_SCALARS:
+                await self.send(group.leader(), ["raft.upgrade"])
+        while True:
+            for group in self.groups:
+                if await self.send(group.leader(), ["thread", "beads"]) == [len(BEADS)]:
+                    return
+
     async def client(self, name):
         number, choice = 0, self.random.choice
         while self.is_stormy:
@@ -248,6 +298,27 @@ class Pair:
                 words = writes["c" if key in COLLECTIONS else key[0]]
                 await self.call(words, form, (name, number))
             await asyncio.sleep(self.random.random() * 0.04)
+
+    async def threader(self):
+        """Rotate a list whose elements the mover cannot all pass on as commands."""
+        while self.is_stormy:
+            for group in self.groups:
+                words = "lmove", "beads", "beads", "left", "right"
+                (reply,) = await self.send(group.leader(), words)
+                if isinstance(reply, ReplyError) and not is_doubtful(reply):
+                    require(str(reply).startswith(REFUSALS), "an error a client may see", reply)
+            await asyncio.sleep(self.random.random() * 0.04)
+
+    async def tallier(self):
+        """Call the machine at any node. Only group 0 may run it."""
+        while self.is_stormy:
+            node = self.random.choice(self.machines())
+            (reply,) = await self.send(node, ["tally.add"])
+            if node.simulation.number:
+                require(not isinstance(reply, int), "machines run only in group 0", node.nid)
+                is_sent_on = node.nid == UNFLAGGED and str(reply).startswith("ASK")
+                self.counts["machine calls redirected without a flag"] += is_sent_on
+            await asyncio.sleep(self.random.random() * 0.1)
 
     async def operator(self):
         while self.is_stormy:
@@ -309,14 +380,31 @@ class Pair:
             for group, state in zip(self.groups, states, strict=True)
         )
 
-    def play(self):
-        for group in self.groups:
-            group.found()
+    def found(self):
+        first, second = self.groups
+        first.found()
+        self.wait("group 0 has all voters", first.operator.is_settled)
+        second.found()
+        self.wait("group 1 joins", lambda: second.state and second.state.cluster)
+        for _ in range(2):
+            self.world.run(self.world.now + ALONE_SECONDS)
+            self.wait("group 0 has a leader", lambda: first.state)
+            require(first.state.shares, "slots wait for a group's voters", len(second.machines))
+            second.grow()
         self.wait("both groups join", self.is_at_rest)
+        # Nobody could stop the founder if its files were put back from the time when it was alone.
+        second.machines["1"].past.clear()
+
+    def play(self):
+        self.found()
         self.finish("keys are set", [self.spawn(self.call(["set", key, key])) for key in RESTING])
         self.finish("collections are filled", [self.spawn(self.fill(key)) for key in COLLECTIONS])
+        actors = [self.operator(), self.saboteur(), self.tallier()]
+        if self.has_beads:
+            self.finish("the beads are threaded", [self.spawn(self.thread_beads())])
+            actors.append(self.threader())
         self.is_stormy = True
-        actors = [self.operator(), self.saboteur(), *(self.client(f"c{n}") for n in range(5))]
+        actors += [self.client(f"c{number}") for number in range(5)]
         tasks = [self.spawn(actor) for actor in actors]
         for group in self.groups:
             group.nemesis.begin()
@@ -346,6 +434,11 @@ class Pair:
                 require(
                     items[: len(BALLAST)] in (BALLAST, sorted(BALLAST)), "no item is lost", items
                 )
+            if self.has_beads and flags[slot_of("beads")]:
+                beads = list(group.leader().host.store.find("beads"))
+                require(Counter(beads) == Counter(BEADS), "no item is lost", beads)
+            catalog = group.leader().host.store.databases.enter(MACHINES).data
+            require(not (group.number and catalog), "machines run only in group 0", [*catalog])
             moves = [move for move in group.state.history if move.source == group.number]
             self.counts.update(f"moves: {move.phase}" for move in moves)
             self.counts["attempts"] += group.state.attempts
@@ -367,7 +460,7 @@ def simulate(seed):
         stack.enter_context(patches.patched(pair.groups[0]))
         for module, name, value in (
             (checks, "NOW", [OwnChecks()]), (lines, "ERRORS", ("",)),
-            (links, "AsyncConnection", pair),
+            (links, "AsyncConnection", pair), (machine, "SimHost", GroupHost),
             (machine, "Settings", make_settings), (chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2]),
             (thresholds, "moved_elements_max", (4, 4, 1000)[seed % 3]), (chunks, "SMALL_BYTES", 32),
             (thresholds, "move_piece_elements", 5),

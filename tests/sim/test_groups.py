@@ -7,10 +7,12 @@ import pytest
 
 from pyraft_fast._commands.versions import version
 from pyraft_fast._server.clients import transactions
+from pyraft_fast._server.process.groups import GroupReplica
 from pyraft_fast._server.sharding import chunks, edits, links
+from pyraft_fast._server.sharding.agent import Agent
+from pyraft_fast._server.sharding.edits import EditRecorder
 from pyraft_fast._server.sharding.moves import Moves
 from pyraft_fast._server.sharding.router import DirtyKeys, Router
-from tests.sim import machine
 from tests.sim.groups import Pair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
@@ -38,6 +40,9 @@ BUGS = {
     "a handler's changes are not copied": (Router, "run_handler", never_writes),
     "sessions stay behind": (chunks, "_put_sessions", lambda *_: None),
     "the source thaws by itself": (Moves, "do_settle", never_taken),
+    "a write that cannot be packed fails": (EditRecorder, "record", EditRecorder._add_write),
+    "a lone voter gets slots": (Agent, "_check_voters", lambda *_: None),
+    "only flags keep machines in group 0": (GroupReplica, "_retire_machines", lambda _: None),
 }
 
 
@@ -47,6 +52,7 @@ def test_histories_are_linearizable_while_slots_move(first):
     counts = sum(map(simulate, seeds), Counter())
     assert counts["moves: success"] > len(seeds)
     assert counts["redirections"] and counts["repeated writes"] and counts["calls through handlers"]
+    assert counts["machine calls redirected without a flag"]
 
 
 @pytest.mark.long
@@ -54,7 +60,7 @@ def test_histories_are_linearizable_while_slots_move(first):
 def test_a_broken_move_is_noticed(bug, monkeypatch):
     monkeypatch.setattr(*BUGS[bug])
     rules = r"linearizable|one owner|left behind|every move ends|as a whole|a client may see"
-    rules += "|a move raises no alarm"
+    rules += "|a move raises no alarm|slots wait|only in group 0|no item is lost"
     with pytest.raises(Broken, match=rules):
         for seed in range(30):
             simulate(seed)
@@ -66,6 +72,7 @@ def play(monkeypatch, scene):
     def run(pair):
         for group in pair.groups:
             group.shape.loss = 0.0  # a lost heartbeat could change the leader
+            group.shape.nodes = 3  # all at once, which takes less time than `Pair.found`
             group.found()
         pair.wait("both groups join", pair.is_at_rest)
         leaders = [group.leader() for group in pair.groups]
@@ -196,12 +203,7 @@ def install(machines, name, docstring, decorate=lambda function: function):
         one.host.worker.handler[name] = [decorate(put), "we", 2, 2]
 
 
-@pytest.fixture
-def own_tables(monkeypatch):
-    monkeypatch.setattr(machine, "worker_of", machine.new_worker)
-
-
-def test_nodes_cannot_differ_by_a_docstring(monkeypatch, own_tables):
+def test_nodes_cannot_differ_by_a_docstring(monkeypatch):
     async def scene(pair, first, second):
         members = pair.groups[0].members()
         one, other = (member for member in members if member is not first)
@@ -221,7 +223,7 @@ def test_nodes_cannot_differ_by_a_docstring(monkeypatch, own_tables):
     play(monkeypatch, scene)
 
 
-def test_slots_move_only_to_a_group_with_the_same_handlers(monkeypatch, own_tables):
+def test_slots_move_only_to_a_group_with_the_same_handlers(monkeypatch):
     async def scene(pair, first, second):
         source, target = pair.groups
 
