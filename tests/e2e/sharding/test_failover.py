@@ -78,7 +78,7 @@ def test_nothing_is_lost_or_done_twice(tmp_path):
 @pytest.mark.long
 def test_a_running_cluster_becomes_group_0(tmp_path):
     over = threading.Event()
-    with groups(tmp_path, 0) as made, ThreadPoolExecutor() as pool:
+    with groups(tmp_path, 0, size=3) as made, ThreadPoolExecutor() as pool:
         made.groups.append(Cluster(tmp_path / "old", 3))
         last = made.groups[0].start().nodes[-1]
         counter = pool.submit(count_up, made, "a", over)
