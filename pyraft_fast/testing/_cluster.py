@@ -353,15 +353,14 @@ class Cluster:
     def plan(self, *machines: type[Machine]) -> dict[str, list[Any]]:
         """Check a release as `pyraft-fast versions --program` does, and change nothing.
 
-        `machines` are as for `upgrade`. The release is safe if the list "refused" is empty.
-        "warnings" and "changes" have further lines, and "plan" has the verdict on each path.
+        Pass all machines of that release. It passes if the list "refused" is empty. "warnings" and
+        "changes" have further lines, and "plan" has the verdict on each path.
         """
         with self._lock:
             with contextlib.suppress(CommandError):  # as in `upgrade`
                 self._migrate()
-            kinds = {kind.machine_name: kind for kind in (*self._program.machines, *machines)}
             store = read_stores(self._write_snapshot().path, lambda _: True)
-        return machine_forecast(store, machines_over(store, kinds.values()).versions)
+        return machine_forecast(store, machines_over(store, machines).versions)
 
     def _restart(self, snapshots: Sequence[Checkpoint]) -> None:
         """Replace all replicas. Node 1 starts from `snapshots[0]`, node 2 from the next, and so on.

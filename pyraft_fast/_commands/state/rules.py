@@ -211,3 +211,4 @@ HELD_SORT_TARGETS: Final = 11  # SORT ... STORE changes a list in place if the h
 TYPED_RESULTS: Final = 11  # a typed handler's {"quit": 1} is a map, and closes no connection
 KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as "7"
 TEXT_PINS: Final = 11  # a Redis client's pinned call is logged as "orders.add@2/text"
+RECORDED_SECRETS: Final = 11  # the catalog says whether the recorded class stores any secret

@@ -217,7 +217,7 @@ def _unreadable(lineage: Lineage) -> Iterator[str]:
         # and any other field under its own name. `raw` returns a value without decoding it.
         view, problems = release.view_of(field), []
         names = [*dict.keys(view.data)] if field in release.tables else [field]
-        for name in () if form.is_simple else names:  # simple values are stored as they are
+        for name in names:
             try:
                 if (stored := view.committed_value(name)) is not None:
                     value = form.fetch(stored, notes := noting())

@@ -36,12 +36,23 @@ class MachinePlan:
         self._transition = transition = plan.transition
         self.machine = transition.lineage.name
         self.rows: list[Row] = []
-        self._has_secrets = bool(transition.old_entry.secrets) or any(
-            form.traits.has_secrets
-            for release in transition.lineage.releases.values()
-            for form in release.shape.forms
-        )
         self._old_stores = self._stores()
+
+    def _public_paths(self, field: str) -> set[str]:
+        """The paths in a field that some class declares, if no class of the machine has secrets.
+
+        We cannot tell what a field held whose class is gone, unless the catalog still describes it.
+        """
+        lineage, entry = self._transition.lineage, self._transition.old_entry
+        classes = [release.current for release in lineage.releases.values()]
+        if entry.stores_secrets or entry.secrets or any(one.stores_secrets for one in classes):
+            return set()
+        schemas = [one.schema for one in classes]
+        schemas += [entry.schema] if entry.stores_secrets is False else []
+        paths = set()
+        for schema in (schema for schema in schemas if field in schema):
+            paths |= {field, *record_fields(field, schema[field])}
+        return paths - entry.removed.keys()
 
     def _stores(self) -> dict[Any, dict[str, Any]]:
         """Copy the machine's stores, by name. The values are immutable, and so are shared."""
@@ -52,7 +63,12 @@ class MachinePlan:
         """Set `rows`. `has_migrated` says that the `migrate` of any machine has run meanwhile."""
         verdicts = {verdict.path: verdict for verdict in self._plan.verdicts}
         fields = {field_of_path(path) for path in verdicts if verdicts[path].fate is not Fate.KEPT}
-        stores = self._stores() if fields else {}
+        stores = self._stores() if fields or has_migrated else {}
+        if has_migrated:
+            # The `migrate` of another machine may have changed this one, through `self.other`.
+            for field in self._changed_fields(stores) & verdicts.keys() - fields:
+                verdicts[field] = verdicts[field]._replace(fate=Fate.MIGRATED)
+                fields.add(field)
         tallies: dict[str, Tally] = {}
         for field in sorted(name for name in fields if name.isidentifier()):
             found = self._survey(field, stores)
@@ -64,6 +80,16 @@ class MachinePlan:
             for path in sorted(verdicts, key=lambda path: (path.endswith("()"), path))
         ]
         self._old_stores = {}
+
+    def _changed_fields(self, stores: Mapping[Any, Mapping[str, Any]]) -> set[str]:
+        """The declared fields whose stored values differ from those at the start."""
+
+        def stored_in(stores: Mapping[Any, Mapping[str, Any]], field: str) -> Any:
+            table = stores.get(self._transition.store_name(field))
+            return table or stores.get(self.machine, {}).get(field)
+
+        fields = self._transition.release.schema
+        return {one for one in fields if stored_in(stores, one) != stored_in(self._old_stores, one)}
 
     def _survey(self, field: str, stores: Mapping[Any, Mapping[str, Any]]) -> dict[str, Tally]:
         release, entry = self._transition.release, self._transition.old_entry
@@ -92,7 +118,7 @@ class MachinePlan:
         if new_default is not None:
             values = FieldData(new_type, {field: new_default}).values_of(field, field)
             defaults[field] = values[field][0]
-        return survey(field, old, new, defaults, self._has_secrets)
+        return survey(field, old, new, defaults, self._public_paths(field))
 
     def _rewritten_paths(
         self, field: str, verdicts: Mapping[str, Verdict], tallies: Mapping[str, Tally]
@@ -106,7 +132,7 @@ class MachinePlan:
                 continue
             if tally.changed or (tally.after and not tally.before):
                 found[path] = Verdict(path, verdicts[field].fate)
-            elif tally.before and not tally.after:
+            elif tally.before and path not in declared and not tally.after:
                 found[path] = Verdict(path, Fate.DELETED)
             elif path in declared:
                 found[path] = Verdict(path, Fate.KEPT)
@@ -134,20 +160,27 @@ class MachinePlan:
         if verdict.reasons and verdict.severity is Severity.NONE:
             return Row(verdict, tally.before, ", ".join(verdict.reasons))
         if verdict.fate in (Fate.CONVERTED, Fate.MIGRATED):
-            if record_fields(path, self._transition.release.schema.get(path, {})):
-                count = tally.changed or tally.after
-                return Row(verdict, count, _items(count))  # its records' fields have the examples
-            if tally.changed:
-                return _counted(verdict, tally.changed, tally.change_example)
-            return _counted(verdict, tally.after, tally.new_example)
+            return self._rewritten(verdict, tally)
         return _counted(verdict, tally.before, tally.old_example)
+
+    def _rewritten(self, verdict: Verdict, tally: Tally) -> Row:
+        """The row of a path whose values come from a converter or from `migrate`."""
+        gained = tally.after - (tally.before - tally.lost)
+        count = tally.changed + gained
+        example = tally.change_example or tally.new_example
+        # A record's example is left to the rows of its fields.
+        has_example = count and "{…}" not in example
+        details = [f"{_items(count)}, such as {example}" if has_example else _items(count)]
+        if tally.lost:
+            details = [f"deletes {tally.lost:,} of {_items(tally.before)}", *details[: bool(count)]]
+        return Row(verdict, count + tally.lost, "; ".join(details))
 
     def _occupied(self, verdict: Verdict, tally: Tally) -> Row:
         """The row of a new field under whose name there are values already."""
         path = verdict.path
         detail = f"{_items(tally.before)} with a value already, such as {tally.old_example}"
         reason = (
-            f"{self.machine}.{path} is new, but there are {detail}. They are from a release that "
+            f"{self.machine}.{path} is new, but has {detail}. Such values are from a release that "
             "only some nodes have had, or from keys that a caller has added. To delete them, "
             f"first deploy a release that lacks the field and has drops=[{path!r}]"
         )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -27,6 +27,7 @@ class Tally:
 
     before: int = 0  # the items that have a value there
     after: int = 0
+    lost: int = 0  # the items that have none afterwards
     changed: int = 0  # the items that have another value afterwards
     old_example: str = ""
     new_example: str = ""
@@ -89,19 +90,18 @@ def _inside(path: str, data: Any, described: Type) -> Iterator[tuple[str, Any]]:
 
 
 def survey(
-    field: str, old: FieldData, new: FieldData, defaults: Mapping[str, Any], has_secrets: bool
+    field: str, old: FieldData, new: FieldData, defaults: Mapping[str, Any], public: Container[str]
 ) -> dict[str, Tally]:
     """Compare each item with its successor. `defaults` has those of the new class, by path.
 
-    With `has_secrets`, the machine has a type such as `SecretStr`. We cannot tell where a class
-    that is gone has stored one, so no example then shows any text.
+    Only the `public` paths are known to hold no secret, so only their examples show any text.
     """
     tallies: dict[str, Tally] = defaultdict(Tally)
 
     def shown(name: str, path: str, values: list[Any]) -> str:
         if SECRET_NAME.search(path) or SECRET_NAME.search(name):
             return REDACTED
-        text = json.dumps(_hidden(values[0], has_secrets), ensure_ascii=False, default=str)
+        text = _example(values[0], path in public)
         return text if len(text) <= EXAMPLE_CHARS_MAX else f"{text[:EXAMPLE_CHARS_MAX]}…"
 
     for name in {**old.items, **new.items}:
@@ -118,8 +118,10 @@ def survey(
                 tally.is_filled |= path not in defaults or any(
                     value != defaults[path] for value in after[path]
                 )
+            elif path not in after:
+                tally.lost += 1
             # `==` would miss a change from 1 to 1.0, and see one in every NaN.
-            elif path in after and repr(before[path]) != repr(after[path]):
+            elif repr(before[path]) != repr(after[path]):
                 tally.changed += 1
                 tally.change_example = tally.change_example or " -> ".join(
                     shown(name, path, values[path]) for values in (before, after)
@@ -127,15 +129,12 @@ def survey(
     return tallies
 
 
-def _hidden(data: Any, hides_texts: bool) -> Any:
-    """Copy as much of plain data as an example can show, without their secrets."""
-    if isinstance(data, dict):
-        if hides_texts:  # its keys may be texts too
-            return REDACTED
-        return {
-            str(key): REDACTED if SECRET_NAME.search(str(key)) else _hidden(value, hides_texts)
-            for key, value in [*data.items()][:EXAMPLE_CHARS_MAX]
-        }
+def _example(data: Any, is_public: bool) -> str:
+    """Write the start of plain data like JSON, without what may be secret."""
+    if isinstance(data, dict):  # a record may have fields that no class declares any more
+        return "{…}" if data else "{}"
     if isinstance(data, list):
-        return [_hidden(value, hides_texts) for value in data[:EXAMPLE_CHARS_MAX]]
-    return REDACTED if hides_texts and isinstance(data, str | bytes) else data
+        return f"[{', '.join(_example(value, is_public) for value in data[:EXAMPLE_CHARS_MAX])}]"
+    if data and isinstance(data, str | bytes) and not is_public:
+        return REDACTED
+    return json.dumps(data, ensure_ascii=False, default=str)

@@ -81,6 +81,8 @@ class MachineRules:
         self.forgets_removed_expiries = level >= rules.REMOVED_EXPIRIES
         # Even such a write keeps the fields and enum members that only another release knows.
         self.keeps_unknown = level >= rules.KEPT_UNKNOWN
+        # The catalog says whether a class stores secrets, which the plan of the next must not show.
+        self.records_secrets = level >= rules.RECORDED_SECRETS
 
     def writer_of(self, form: ValueType) -> ValueType:
         """The codecs with which values of a type are stored, so that every node can read them."""

@@ -62,7 +62,7 @@ class Item(NamedTuple):
 
 
 def with_declared_only(
-    value_type: ValueType, data: Any, value: Any, is_declared: Callable[[FieldName], bool]
+    value_type: ValueType, data: Any, value: Any, is_declared: Callable[[type, FieldName], bool]
 ) -> Any:
     """Return a copy of an argument's data with only those unknown fields that a class declares.
 
@@ -72,7 +72,7 @@ def with_declared_only(
     data = decode(encode(data))
     has_unknown = False
     for record in [*records_in(value_type.codec, data, value)]:
-        undeclared = [name for name in record.unknown if not is_declared(name)]
+        undeclared = [name for name in record.unknown if not is_declared(record.codec.cls, name)]
         for name in reversed(undeclared):  # an array must lose its last positions first
             warn_undeclared(record.codec.cls, name)
             del record.data[name]

@@ -86,6 +86,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     # The ready-made class that the machine derives from, and the fields that hold timers. A restore
     # from a backup must adjust both, and runs without the program. None below level 10.
     kinds: Kinds | None = None
+    stores_secrets: bool | None = None  # as `Description` has it; None below level 11
 
     def has(self, kind: Problem) -> bool:
         """Whether its problem is of this kind."""
@@ -105,12 +106,12 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
         declared = self.labels.get(field, {})
         # The final "." or "[" keeps a removed "orders[].state" from matching "orders[].statement".
         removed_prefixes = tuple(
-            f"{_common_spelling(path)}{end}" for path in self.removed for end in ".["
+            f"{common_spelling(path)}{end}" for path in self.removed for end in ".["
         )
         return {
             path: names
             for path, names in self.withdrawn.get(field, {}).items()
-            if path in declared or f"{_common_spelling(field + path)}.".startswith(removed_prefixes)
+            if path in declared or f"{common_spelling(field + path)}.".startswith(removed_prefixes)
         }
 
     def but(self, **changes: Any) -> CatalogEntry:
@@ -127,7 +128,7 @@ def call_key(command: str) -> str:
     return f"{command}()"
 
 
-def _common_spelling(path: str) -> str:
+def common_spelling(path: str) -> str:
     """Return a path without the parts that labels and schemas spell differently.
 
     Only a label names the class in a union, as in "[](Dog).breed". Only a schema has the position

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Container
 from functools import cached_property
 
+from pyraft_fast._output.redaction import SECRET_NAME
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values.places import homes_in, spellings_of
 from pyraft_fast.machines._values.traits.contents import holds_secret
@@ -104,6 +105,16 @@ class Description:
                         form.codec, f": argument {at}", self.is_legacy, is_argument=True
                     )
         return calls
+
+    @cached_property
+    def stores_secrets(self) -> bool:
+        """Whether a field at any depth has a type like `SecretStr`, or a name like `password`."""
+        forms = self.shape.value_forms
+        names = [*map(self.shape.attribute, forms)]
+        for form in forms.values():
+            names += [field.name for record in form.traits.records for field, _ in record.fields]
+        has_secret_type = any(form.traits.has_secrets for form in self.shape.forms)
+        return has_secret_type or any(map(SECRET_NAME.search, names))
 
     @cached_property
     def secrets(self) -> list[str]:

@@ -143,8 +143,19 @@ class Evolution:
             if part in heirs:
                 continue
             self.bring_back(where + part, inner)
+            self._check_position(where, part)
             if part in new:  # without a "?", so it has no default
                 self.losses.append(lacks_default(where + part, inner))
+
+    def _check_position(self, where: str, part: str) -> None:
+        """A new field of a NamedTuple would read the data that a rolled-back one has left there."""
+        position = part.partition(".")[0]
+        for path in self._left_behind if position else ():
+            if path.rpartition(".")[0] == where + position and path != where + part:
+                self.losses.append(
+                    f"{where}{part} would read the data of the removed {path}; declare that field "
+                    "again, and put the new one after it"
+                )
 
     def remove(
         self, where: str, part: str, old: Type, added: Mapping[str, Type], removed_count: int

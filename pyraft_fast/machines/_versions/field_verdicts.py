@@ -20,6 +20,8 @@ from pyraft_fast.machines._versions.verdicts import Fate, Severity, Verdict, ref
 def compare(transition: Transition, is_final: bool) -> Iterator[Verdict]:
     """Yield a verdict for each path that the catalog or the class has."""
     release, entry = transition.release, transition.old_entry
+    if not transition.old_version:
+        yield Verdict("", Fate.NEW)
     stored = entry.schema_with_removed
     for field in {**stored, **release.schema}:
         if field in transition.migrated:

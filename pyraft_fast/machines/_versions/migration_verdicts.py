@@ -14,6 +14,7 @@ from pyraft_fast.machines._versions.catalog import stores_of
 from pyraft_fast.machines._versions.evolution import key_losses
 from pyraft_fast.machines._versions.field_verdicts import with_remedy
 from pyraft_fast.machines._versions.labels import labels, relabelings, reuses
+from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import TABLE, record_fields, stored_type
 from pyraft_fast.machines._versions.strict_comparison import strict_losses
 from pyraft_fast.machines._versions.transition import Transition, is_assigned
@@ -150,36 +151,63 @@ def _undone(transition: Transition, is_final: bool) -> Iterator[Verdict]:
     class V4(V2, earlier=[V3])    means cents, but what it inherits does not run again
     """
     release, version = transition.release, transition.old_version
+    stored = transition.lineage.releases.get(version)
+    if stored is None or issubclass(release.shape.kind, stored.shape.kind):
+        return
     chain = [one for one in transition.lineage.releases.values() if one.version <= version]
     bases = [one for one in chain if issubclass(release.shape.kind, one.shape.kind)]
     if not bases:
+        yield from _unexplained_step_back(transition, stored)
         return
+
     base = bases[-1]
     since = [one for one in chain if one.version > base.version]
-    fields = {field for one in since for field in one.shape.converters}
-    # We cannot see what a `migrate` has changed. It may have undone all that the base has done.
-    has_migrate = any(one.runs_migrate(one.version - 1) for one in since)
-    if has_migrate:
-        fields |= base.shape.converters.keys()
+    converters = {name: step for one in since for name, step in one.shape.converters.items()}
+    # We cannot see what a `migrate` has changed. That of a step back may have undone any converter.
+    migrating = [one for one in since if one.runs_migrate(one.version - 1)]
+    may_be_undone = any(not issubclass(one.shape.kind, base.shape.kind) for one in migrating)
+    if may_be_undone:
+        converters |= base.shape.converters
 
-    for field in sorted(filter(transition.holds, fields - transition.migrated)):
+    for field in sorted(filter(transition.holds, converters.keys() - transition.migrated)):
         if transition.runs_migrate and (not is_final or transition.written_names(field)):
             continue
+        line = repr(release.shape.attribute(field))
+        if field not in release.schema:  # it has been moved here
+            line = f"{converters[field].source!r}, source={field!r}"
         yield refused(
             field,
             f"version {version} has converted {field} since the class that this one inherits "
-            "from, whose converter does not run again; give this class its own "
-            f"@converts({release.shape.attribute(field)!r})",
+            f"from, whose converter does not run again; give this class its own @converts({line})",
         )
-    if has_migrate and not transition.runs_migrate:
-        # The converters and `drops` of a step back may be all that it needs.
-        severity = Severity.UNACCOUNTED if transition.migrated else Severity.REFUSED
+    if migrating and not transition.runs_migrate:
+        is_refused = may_be_undone and not transition.converters
         reason = (
             f"a `migrate` has changed the data since version {base.version}, from which this class "
             "inherits. Give this class a `migrate` that changes them back, or an empty one if they "
             "need no change. To repeat an inherited one, call `super().migrate(version)` there"
         )
+        severity = Severity.REFUSED if is_refused else Severity.UNACCOUNTED
         yield Verdict("", Fate.MISREAD, severity, [reason])
+
+
+def _unexplained_step_back(transition: Transition, stored: Release) -> Iterator[Verdict]:
+    """Ask about a step back to a class from whose migration the program has deleted the code."""
+    name, version = transition.lineage.name, stored.version
+    bases = {*transition.release.shape.kind.__mro__[1:]} - {*stored.shape.kind.__mro__}
+    own = [base for base in bases if getattr(base, "machine_name", None) == name]
+    versions = [getattr(base, "machine_version", 0) or 1 for base in own]
+    if (
+        versions
+        and max(versions) < version
+        and not (transition.converters or transition.runs_migrate)
+    ):
+        reason = (
+            f"this class inherits from version {max(versions)} of {name}, but the data have been "
+            f"migrated to version {version}. Convert them back with @converts, or give the class "
+            "an empty `migrate` if they need no change"
+        )
+        yield Verdict("", Fate.MISREAD, Severity.UNACCOUNTED, [reason])
 
 
 def _converter_reasons(transition: Transition, name: str) -> Iterator[str]:

@@ -25,7 +25,9 @@ from __future__ import annotations
 
 import re
 import zlib
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from itertools import product
 from typing import Final
 
 import msgspec
@@ -36,8 +38,11 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.upgrades import PeerReleases
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.machines._classes.method import Method
+from pyraft_fast.machines._values.codecs import RecordCodec
+from pyraft_fast.machines._values.places import places_in
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.release import Release
 from pyraft_fast.machines._versions.schema import Schema, Type, describe, record_fields
 from pyraft_fast.machines._versions.strict_comparison import differences
 
@@ -111,7 +116,7 @@ class Outlines(PeerReleases):
         self._in_charge: dict[str, int] | None = None  # the versions in this node's outline
         self._entries: list[catalog.CatalogEntry] = []  # on which `_verdicts` rest
         self._verdicts: dict[tuple[str, str, str], bool] = {}  # the cached results of `_may_run`
-        self._other_fields: set[str] | None = None  # cached by `is_declared`
+        self._other_fields: set[tuple[type, object]] | None = None  # cached by `is_declared`
 
     def own(self) -> bytes:
         """Return this node's encoded outline, which its peers pass to `learn`."""
@@ -135,8 +140,8 @@ class Outlines(PeerReleases):
         self._verdicts.clear()
         self._other_fields = None
 
-    def is_declared(self, field: str | int) -> bool:
-        """Whether a field that our class lacks is one that another class stores.
+    def is_declared(self, record: type, field: str | int) -> bool:
+        """Whether another class of a machine has this field, in a place where ours stores `record`.
 
         That class may be in the catalog, on another node, or a later version in this program. A
         field of a record that is stored as an array is given by its position.
@@ -145,11 +150,14 @@ class Outlines(PeerReleases):
         if self._other_fields is None:
             self._other_fields = set()
             for name, lineage in self._lineages().items():
+                classes = _classes_by_path(lineage.releases.get(lineage.active, lineage.newest))
                 for path in self._other_paths(name, lineage):
                     # In "seats[].place[2].row", the field has the name "row" and the position 2.
-                    record, _, last = path.rpartition(".")
-                    self._other_fields |= {last, *re.findall(r"\[\d+\]$", record)}
-        return (f"[{field}]" if isinstance(field, int) else field) in self._other_fields
+                    parent, _, last = path.rpartition(".")
+                    keys = [last, *map(int, re.findall(r"\[(\d+)\]$", parent))]
+                    parent = catalog.common_spelling(path).rpartition(".")[0]
+                    self._other_fields.update(product(classes[parent], keys))
+        return (record, field) in self._other_fields
 
     def _other_paths(self, machine: str, lineage: Lineage) -> set[str]:
         """The paths inside a machine's fields that some class has, but not the one in charge."""
@@ -273,6 +281,17 @@ def _signature_of(method: Method, version: int, code: int) -> Signature:
     ]
     answer = describe(method.answer.codec)
     return Signature(code, version, method.since, method.least, parameters, answer, renames)
+
+
+def _classes_by_path(release: Release) -> dict[str, set[type]]:
+    """The record classes that a machine stores, by their paths in `catalog.common_spelling`."""
+    classes = defaultdict(set)
+    for field, form in release.shape.value_forms.items():
+        start = field + "[]" * (field in release.tables)
+        for path, codec, _ in places_in(form.codec):
+            if isinstance(codec, RecordCodec):
+                classes[catalog.common_spelling(f"{start}{path}.")[:-1]].add(codec.cls)
+    return classes
 
 
 def _fields_of(schema: Schema) -> frozenset[str]:

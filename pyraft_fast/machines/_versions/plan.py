@@ -31,8 +31,8 @@ class Plan:
     """The verdicts on one class of a machine, as of the last comparison."""
 
     def __init__(self, lineage: Lineage, release: Release) -> None:
-        is_migration = 0 < lineage.version < release.version
-        entry = lineage.described if is_migration else lineage.entry
+        is_recorded = lineage.entry.version == release.version
+        entry = lineage.entry if is_recorded or not lineage.version else lineage.described
         self.transition = Transition(lineage, release, entry)
         self._passed_on: set[str] = set()
         self.verdicts = self._compare(has_migrated=False)
@@ -115,6 +115,16 @@ def possible_renames(program: Mapping[str, Sequence[Verdict]]) -> Iterator[Verdi
         for machine, verdicts in program.items()
         for verdict in verdicts
     ]
+    lost = [path for path, one in paths if path in program and one.fate is Fate.UNREAD]
+    new = [path for path, one in paths if path in program and one.fate is Fate.NEW]
+    if lost and new:
+        text = (
+            f"this release lacks the machine {_listed(lost)}, and {_listed(new)} starts empty. If "
+            f"the class was renamed, {keeping_name(lost[0])}. Otherwise take two releases"
+        )
+        yield Verdict("", Fate.UNREAD, Severity.UNACCOUNTED, [text])
+        return
+
     added = {path: one.declaration for path, one in paths if one.declaration}
     if not added:
         return
@@ -130,8 +140,6 @@ def possible_renames(program: Mapping[str, Sequence[Verdict]]) -> Iterator[Verdi
             "declare the old field again where it was. Another machine can use it through "
             "`self.other`, and a migration can convert or copy it"
         )
-        for machine in (path for path in removed if path in program):
-            text += f". If the class of {machine} was renamed, {keeping_name(machine)}"
         yield Verdict("", Fate.UNREAD, Severity.UNACCOUNTED, [text])
 
     for machine, verdicts in program.items():

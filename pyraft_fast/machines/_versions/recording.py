@@ -57,6 +57,8 @@ def record(lineage: Lineage, release: Release) -> dict[str, Any]:
         recorded["drops"] = sorted(release.dropped)
     if rules.records_kinds:
         recorded["kinds"] = release.kinds
+    if rules.records_secrets:
+        recorded["stores_secrets"] = release.current.stores_secrets
     if not rules.keeps_removed_fields:
         return recorded
 
@@ -92,6 +94,8 @@ def is_recorded(lineage: Lineage, release: Release) -> bool:
     if rules.records_kinds and entry.kinds != release.kinds:
         return False
     if rules.records_drops and entry.drops != sorted(release.dropped):
+        return False
+    if rules.records_secrets and entry.stores_secrets != release.current.stores_secrets:
         return False
     # This rule and `keeps_removed_fields` both begin at level 6.
     if rules.records_timer_calls and not (

@@ -29,7 +29,7 @@ def store_newer(monkeypatch):
 
     def call(cluster, *words):
         with monkeypatch.context() as patch:
-            patch.setattr(Outlines, "is_declared", lambda self, field: True)
+            patch.setattr(Outlines, "is_declared", lambda self, record, field: True)
             from_python(cluster, cluster.leader(), *words).result()
 
     return call

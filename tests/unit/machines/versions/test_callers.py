@@ -109,6 +109,14 @@ def test_a_node_keeps_a_field_of_a_class_that_another_has_announced(own, other, 
         assert stored_in(cluster) == kept
 
 
+def test_a_field_of_another_record_does_not_vouch_for_a_key():
+    staff = machine({"t": dict[str, User], "staff": dict[str, account(("x", int, 0))]})
+    with Cluster(shelf(User), nodes=1) as cluster:
+        cluster.node.machines.versions.releases.learn("2", Bench(staff).versions.releases.own())
+        cluster.command("m.put@1", SNEAKY)
+        assert stored_in(cluster) == CLEAN
+
+
 def test_a_node_keeps_a_removed_field_that_an_older_caller_sends():
     old = account(("fax", str, ""))
     with Cluster(first := shelf(old), nodes=1) as cluster:

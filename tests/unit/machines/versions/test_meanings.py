@@ -218,9 +218,9 @@ def test_an_async_method_under_a_decorator_does_not_count_as_done() -> None:
     with pytest.raises(CommandError, match="hidden must finish before it returns"):
         release(holding(int, 1), {"t": dict[str, int]}, {"migrate": migrate}).migrate()
     bench = Bench(machine({"timers": Timers}, {"ring": write(ring)})).migrate()
-    bench(lambda m: m.timers.after(0, key="k").ring())
+    bench(lambda m: m.timers.after(-1, key="k").ring())
     with pytest.raises(TypeError, match="hidden must finish before it returns"):
-        bench(lambda m: m.timers.fire(m, "k", bench.store.wall_ms, "", ""))
+        bench(lambda m: m.timers.fire(m, *m.timers.earliest(bench.store.wall_ms, 1)[0]))
 
 
 def test_a_value_that_becomes_text_is_logged(caplog) -> None:

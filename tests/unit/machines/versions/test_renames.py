@@ -45,12 +45,17 @@ def blog() -> Bench:
     return run
 
 
-@pytest.mark.parametrize("kinds", [(Smaller, Comments), (Comments, Smaller), (Comments,)])
+@pytest.mark.parametrize("kinds", [(Smaller, Comments), (Comments, Smaller)])
 def test_a_field_that_moves_to_another_machine_fails_the_check(blog, kinds):
     (question,) = refusals(blog, *kinds)
-    removed = "blog.comments" if Smaller in kinds else "blog"
-    assert f"removes {removed} and adds comments.comments" in question
+    assert "removes blog.comments and adds comments.comments" in question
     assert '`comments: Annotated[..., Stored(name="comments")]`' in question
+
+
+@pytest.mark.parametrize("kind", [Comments, Locks])
+def test_a_machine_that_replaces_another_fails_the_check(blog, kind):
+    (question,) = refusals(blog, kind)
+    assert 'name="blog"' in question
 
 
 def test_a_node_warns_about_it_and_serves(caplog):

@@ -6,12 +6,14 @@ import json
 from dataclasses import dataclass, field, make_dataclass
 from datetime import date
 from decimal import Decimal
+from typing import Annotated, NamedTuple
 from uuid import UUID
 
 import pytest
 from pydantic import SecretStr
 
-from pyraft_fast import Machine, Timers, converts, read, write
+from pyraft_fast import Machine, Stored, Timers, converts, read, write
+from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.plain import encode
@@ -216,18 +218,91 @@ def test_a_new_field_that_has_values_is_shown_and_its_advice_deletes_them():
     assert following(cleaned, fields).migrate()(lambda m: m.t["a"].is_admin) is False
 
 
-@pytest.mark.parametrize(("name", "kind"), [("password", str), ("pin", SecretStr)])
-def test_the_plan_shows_no_secret(name, kind):
-    def put(self, value) -> None: ...
-
+@pytest.mark.parametrize("level", [10, LEVEL])
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [("password", str), ("password", Annotated[str, Stored(name="pw")]), ("pin", SecretStr)],
+)
+def test_the_plan_shows_no_secret_even_after_its_class_is_gone(name, kind, level):
     old = account((name, kind, None))
-    put.__annotations__ = {"value": old}
-    before = Bench(machine({"t": dict[str, old]}, {"put": write(put)})).migrate()
-    before(lambda m: m.t.update(a=old(1, kind("hunter2"))))
-    for fields in ({"t": dict[str, account()]}, {}):
-        shown = json.dumps(checked(following(before, fields)))
-        assert "(redacted)" in shown
+    before = Bench(machine({"t": dict[str, old]}), level=level).migrate()
+    before(lambda m: m.t.update(a=old(1, SecretStr("hunter2") if name == "pin" else "hunter2")))
+    without = {"t": dict[str, account()]}
+    later = following(before, without).migrate()
+    for bench in following(before, without), following(before, {}), following(later, without):
+        shown = json.dumps(checked(bench))
+        assert "1 item" in shown
         assert "hunter2" not in shown
+
+
+def test_the_plan_lists_what_migrate_deletes_and_does_to_other_machines():
+    class Other(Base):
+        n: dict[str, int]
+
+    def migrate(self, version: int) -> None:
+        del self.t["a"]
+        self.other(Other).n["a"] *= 100
+
+    first = machine({"t": dict[str, int]})
+    before = Bench(first, Other).migrate()
+    before(lambda m: (m.t.update(a=1, b=2), m.other(Other).n.update(a=9)))
+    second = machine({"t": dict[str, int]}, {"migrate": migrate}, version=2, earlier=[first])
+    shown = " ".join(" ".join(checked(Bench(second, Other, before=before))["changes"]).split())
+    assert "t set by migrate deletes 1 of 2 items" in shown
+    assert "n set by migrate 1 item, such as 9 -> 900" in shown
+
+
+def test_a_step_back_from_a_migrate_runs_and_its_advice_satisfies_the_check(cluster):
+    class Total(Cents, name="seats", version=3, earlier=[Cents]):
+        revenue: int = 0
+
+        def migrate(self, version: int) -> None:
+            self.revenue = sum(seat.price for seat in self.seats.values())
+
+    def back(**body):
+        options = {"name": "seats", "version": 4, "earlier": [Total], "drops": ["revenue"]}
+        return type("Back", (Cents,), body, **options)
+
+    cluster.upgrade(Total)
+    assert "or an empty one" in cluster.plan(back())["refused"][0]
+    assert not cluster.plan(back(migrate=lambda self, version: None))["refused"]
+    cluster.upgrade(fourth := back())
+    assert cluster[fourth].price("a1") == 950
+
+
+def test_a_step_back_is_asked_about_a_migration_whose_code_was_deleted():
+    cleaned = machine({"t": dict[str, int]}, version=2)
+    before = Bench(cleaned).migrate()
+    before(lambda m: m.t.update(a=950))
+    back = type(
+        "M", (machine({"t": dict[str, float]}),), {}, name="m", version=3, earlier=[cleaned]
+    )
+    assert "Convert them back" in checked(Bench(back, before=before))["refused"][0]
+
+
+def test_a_new_field_cannot_take_the_position_of_one_that_was_rolled_back():
+    def with_point(before, *names):
+        return following(before, {"t": dict[str, namedtuple_of(*names)]})
+
+    def namedtuple_of(*names):
+        point = NamedTuple("Point", [(name, int) for name in names])
+        point.__new__.__defaults__ = (0,) * (len(names) - 1)
+        point._field_defaults = dict.fromkeys(names[1:], 0)
+        return point
+
+    second = with_point(with_point(None, "x").migrate(), "x", "z").migrate()
+    second(lambda m: m.t.update(a=(1, 3)))
+    first = with_point(second, "x").migrate()
+    with pytest.raises(CommandError, match=r"would read the data of the removed t\[\]\[1\].z"):
+        with_point(first, "x", "w").migrate()
+    assert with_point(first, "x", "z", "w").migrate()(lambda m: m.t["a"]) == (1, 3, 0)
+
+
+def test_a_rollback_is_warned_of_simple_values_that_it_cannot_read():
+    wide = following(holding(int, 1), {"t": dict[str, float]}).migrate()
+    wide(lambda m: m.t.update(b=1.5))
+    (warning,) = checked(following(wide, {"t": dict[str, int]}))["warnings"]
+    assert "cannot use 1 of the values in m.t" in warning
 
 
 @pytest.mark.parametrize(
