@@ -211,10 +211,12 @@ cdef class StoredContainers:
         self.expiring_fields[key] = {name: fields[name] for name in names}
         return 0
 
-    def forget_fields(self, key, /):
-        """A command has run on this hash, and may rightly keep a deadline, as HINCRBY does."""
-        if self.expiring_fields is not None:
-            self.expiring_fields.pop(key, None)
+    def forget_fields(self, key, names, /):
+        """A command has named these fields, and may rightly keep a deadline, as HINCRBY does."""
+        if self.expiring_fields is not None and key in self.expiring_fields:
+            for name in names:
+                if type(name) is str:
+                    self.expiring_fields[key].pop(name, None)
 
     cdef int check_assigned_fields(self, Keyspace data) except -1:
         """Warn if an assignment has kept a field's deadline, which HSET would have removed."""

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sized
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from pyraft_fast._base.limits import SCRIPT_STEPS_MAX
 from pyraft_fast._base.thresholds import thresholds
@@ -111,6 +111,9 @@ def pending(context: Context, words: Words, reply: Sized | None) -> int:
     """With IDLE, a reply shorter than asked for means that all pending entries were read."""
     if reply is None or len(words) < 8 or option(words[3]) != "IDLE" or len(reply) >= int(words[7]):
         return 0
+    is_one_id = words[5] == words[6] and "-" in words[5][1:]
+    if is_one_id and context.store.level >= rules.SCRIPT_ALLOWANCES:
+        return 0
     stream: Stream = context.store.find(words[1])
     return 4 * len(stream.groups[words[2]].deliveries)
 
@@ -127,7 +130,17 @@ def bit_range(context: Context, words: Words, reply: object) -> int:
     with suppress(CommandError):
         if len(bounds) == 2 and (integer(bounds[0]) < 0) == (integer(bounds[1]) < 0):
             size = min(size, abs(integer(bounds[1]) - integer(bounds[0])) // BYTES_PER_UNIT)
+        has_found = words[0].lower() == "bitpos" and type(reply) is int and reply >= 0
+        if has_found and context.store.level >= rules.SCRIPT_ALLOWANCES:
+            size = min(size, _bytes_before_match(words, cast(int, reply)) // BYTES_PER_UNIT)
     return 12 * size
+
+
+def _bytes_before_match(words: Words, position: int) -> int:
+    """The most bytes that a BITPOS can have read in vain. Raises CommandError."""
+    start = max(integer(words[3]), 0) if len(words) > 3 else 0
+    is_in_bits = len(words) > 5 and option(words[5]) == "BIT"
+    return max(position // 8 - (start // 8 if is_in_bits else start), 0)
 
 
 def random_pick(context: Context, words: Words, reply: object) -> int:

@@ -326,17 +326,24 @@ def write_in_oldest_format(path: str, meta: Meta, items: Iterable[Any]) -> None:
     new instead of taking it for damaged. The cluster's own level is in `meta.agreement`, and stays.
     """
     check_abort = parent_watch()
-    later_levels = [level for level in (TAGGED_SCALARS, JSON_VALUES) if level > meta.level]
-    for later_level in later_levels if isinstance(items, StoredItems) else ():
-        begin_entry(meta.level)  # the encoder now refuses the types that this level lacks
+    if meta.level >= JSON_VALUES or not isinstance(items, StoredItems):
+        write_temporary(path, meta, items, check_abort=check_abort)
+        return
+
+    def write_at(level: int) -> None:
+        begin_entry(level)  # the encoder now refuses the types that this level lacks
         try:
-            write_temporary(path, meta, items, check_abort=check_abort)
-            return
-        except (CommandError, SnapshotError):
-            meta = meta._replace(level=later_level)
+            write_temporary(path, meta._replace(level=level), items, check_abort=check_abort)
         finally:
             end_entry()
-    write_temporary(path, meta, items, check_abort=check_abort)
+
+    try:
+        write_at(meta.level)
+    except (CommandError, SnapshotError):
+        # Level 10 relies on failing here for half an emoji; see `is_faulty` in the keyspace.
+        if meta.level >= TAGGED_SCALARS:
+            raise
+        write_at(TAGGED_SCALARS)
 
 
 def parent_watch() -> Callable[[], None]:

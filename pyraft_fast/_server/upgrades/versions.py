@@ -528,13 +528,11 @@ class Versions:
         for name, offer in program.offers.items():
             if self.machines.machine_of(name):
                 continue
-            mine = {
-                handler_version.version: handler_version
-                for handler_version in self.mine.offers.get(name, ())
-            }
+            mine = self.mine.offers.get(name, ())
             for theirs in offer:
-                own = mine.get(theirs.version)
-                if own is not None and not own.has_code_of(theirs):
+                # A version is offered twice if an earlier release has read its marks differently.
+                same = [own for own in mine if own.version == theirs.version]
+                if same and not any(own.has_code_of(theirs) for own in same):
                     self._warn(
                         f"handler {name!r} has different code on node {nid}, but the same version "
                         f"{theirs.version}: if it changes the data differently, "

@@ -341,7 +341,7 @@ class Machine:
 
     @property
     def now(self) -> datetime:
-        """The time of the command by the cluster's clock. No two writes get the same."""
+        """The time of the command by the cluster's clock. No two machine writes get the same."""
         return _time_at(self._work.moment_us())
 
     @property

@@ -27,7 +27,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state.timer_holds import ALL, clock_correction, hold_name, holds_of
 from pyraft_fast.errors import CommandError, Unavailable
-from pyraft_fast.machines._classes.machine import EPOCH, Machine
+from pyraft_fast.machines._classes.machine import EPOCH, MICROSECOND, Machine
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.timer_calls import TimerCalls
 from pyraft_fast.machines._classes.timers import LaterCalls, Timer, Timers
@@ -224,7 +224,7 @@ class TimerTable(StoredDict):
 
     @property
     def _now(self) -> datetime:
-        return EPOCH + self.transaction.store.wall_ms * MILLISECOND
+        return EPOCH + self.transaction.moment_us() * MICROSECOND
 
     @property
     def _clock(self) -> str:

@@ -128,3 +128,11 @@ def test_a_search_near_an_end_is_cheap_however_long_the_list(call):
     node = node_for(call, 1)
     loop = "for id = 0, 4999 do" if call.startswith("lrem") else "for _ = 1, 2000 do local id = 5"
     assert run(node, loop, call) == "done"
+
+
+def test_bitpos_pays_only_for_the_way_to_its_match():
+    node = at_level(LEVEL)
+    for number in range(2000):
+        node.run("setbit", "bits", str(number * 400), "1")
+    script = "for byte = 0, 99950, 50 do redis.call('bitpos', 'bits', 1, byte) end return 'done'"
+    assert node.ask("eval", script, "0") == "done"

@@ -30,6 +30,7 @@ def test_an_answer_does_not_end_a_fields_deadline(cluster, answer):
         ("seats['held'] = 'sold'", True),
         ("seats.update(held='sold')", True),
         ("node.call('incr', 'sales'); seats['held'] = 'sold'", True),
+        ("seats['held'] = 'sold'; node.call('hincrby', 'show', 'sales', 1)", True),
         ("seats['free'] = 'sold'", False),
         ("del seats['held']; seats['held'] = 'sold'", False),
         ("node.call('hincrby', 'show', 'held', 1)", False),

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import pytest
 
-from pyraft_fast import Machine, raft, read, write
+from pyraft_fast import Machine, Timers, raft, read, write
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.view import DataView
@@ -124,3 +124,30 @@ def test_the_writes_of_a_machine_get_moments_that_all_nodes_go_on_from(monkeypat
             cluster[Chat].say("computed")
             cluster.command("relay", "in a handler")
         assert cluster[Chat].so_far() == ["computed", "computed", "in a handler"] * 3
+
+
+class Holds(Machine):
+    is_due: list[bool]
+    timers: Timers
+
+    @write
+    def hold(self) -> None:
+        self.timers.after(1).release(self.now + timedelta(seconds=1))
+
+    @write
+    def release(self, until: datetime) -> None:
+        self.is_due.append(self.now >= until)
+
+    @read
+    def verdicts(self) -> list[bool]:
+        return self.is_due
+
+
+def test_a_timer_never_runs_before_the_moment_of_its_write_plus_its_delay(monkeypatch):
+    with Cluster(Holds, nodes=1) as cluster:
+        monkeypatch.setattr(_consensus, "ENTRY_SECONDS", 0)
+        for _ in range(5):
+            cluster.command("eval", "return 1", 0)  # uses up a microsecond
+            cluster[Holds].hold()
+        cluster.pass_time(2)
+        assert cluster[Holds].verdicts() == [True] * 5

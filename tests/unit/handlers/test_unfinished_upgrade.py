@@ -9,6 +9,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._server.snapshots.snapshot import write_in_oldest_format
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import Meta, read_items, read_meta
+from pyraft_fast.errors import CommandError, SnapshotError
 from tests.unit.commands.fake_node import at_level, in_entry
 
 
@@ -44,3 +45,13 @@ def test_a_snapshot_has_the_format_that_its_values_need(tmp_path, gold, level):
     write_in_oldest_format(path, meta, store.dump_items())
     assert read_meta(path + TEMPORARY) == meta._replace(level=level)
     assert len(list(read_items(path + TEMPORARY))) == 1
+
+
+@pytest.mark.parametrize("level", [9, 10])
+def test_no_snapshot_holds_a_value_that_its_level_reports_as_unstorable(tmp_path, level):
+    """After a restart, a write to that key would fail that had succeeded when it first ran."""
+    store = at_level(level).store
+    store.put("posts", {"text": "\ud83d"})
+    meta = Meta(1, 1, 1, 0, b"", {}, 1, agreement=store.agreement.encode(), level=level)
+    with pytest.raises((CommandError, SnapshotError)):
+        write_in_oldest_format(str(tmp_path / "snapshot"), meta, store.dump_items())

@@ -12,6 +12,7 @@ from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._tools.data.archive import backup_name
+from pyraft_fast.machines._classes.machine import EPOCH
 from tests.e2e.command_line import command
 from tests.unit.machines.bench import Bench
 
@@ -29,7 +30,7 @@ class Desk(Machine):
 
 def backup(folder: Path, has_timer: bool) -> Path:
     run, path = Bench(Desk).migrate(), folder / backup_name(f"{7:016x}", 10, 0)
-    run(lambda desk: desk.timers.after(0, key="k").note() if has_timer else desk.note())
+    run(lambda desk: desk.timers.at(EPOCH, key="k").note() if has_timer else desk.note())
     meta = snapshot.Meta(7, 10, 1, 1000, b"", {}, 0, agreement=Agreement(LEVEL).encode())
     snapshot.write_snapshot(str(path), meta, iter(run.store.dump_items()))
     return path
