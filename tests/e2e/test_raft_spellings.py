@@ -11,7 +11,8 @@ from pyraft_fast import Node
 from pyraft_fast._commands.raft_spellings import WITH_DOT, WITH_SPACE, respelled
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast.client import Client
-from tests.e2e.cluster import connect, eventually, free_port
+from tests.e2e.cluster import WAIT_SECONDS, connect, eventually, free_port
+from tests.e2e.command_line import command
 from tests.unit.client.ways import second_worker
 
 
@@ -32,6 +33,18 @@ def test_every_command_is_in_the_help_and_nearly_all_have_both_spellings(node):
 
     lines = [line.lower() for line in node.call("raft.help") if line.startswith("RAFT")]
     assert {line[len("raft ") :].split()[0].rstrip(":") for line in lines} == dotted | spaced
+    assert not any(line.startswith("raft.shutdown") for line in lines)
+
+
+@pytest.mark.parametrize("words", [["RAFT.SHUTDOWN"], ["RAFT", "SHUTDOWN", "ALL"]])
+def test_only_the_old_spelling_of_shutdown_all_warns(nodes, words):
+    node = nodes("1").start()
+    eventually(lambda: node.client().set("key", 1))
+    node.client().execute_command(*words)
+    assert node.process.wait(WAIT_SECONDS) == 0
+    assert ("send RAFT SHUTDOWN ALL instead" in node.text()) == (len(words) == 1)
+    # Release 0.10 would refuse an entry with an argument, and go on running.
+    assert "ALL" not in command("log", node.folder)[1]
 
 
 def test_every_sender_may_use_the_other_spelling(node):

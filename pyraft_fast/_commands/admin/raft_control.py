@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import json
 import time
-from typing import Final
+from typing import Any, Final
 
 from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX
 from pyraft_fast._commands.admin.host import AdminHost
@@ -48,9 +48,12 @@ from pyraft_fast._commands.words import (
     subcommand_error,
     syntax_error,
 )
+from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
+
+logger = get_logger(__name__)
 
 COMMANDS: Final = Commands("server")
 
@@ -289,8 +292,25 @@ def do_shutdown(node: AdminHost, words: Words) -> dict[str, bool]:
     return {"quit": True}
 
 
+def _prepare_shutdown_all(words: list[Any]) -> None:
+    """Warn of the old spelling. RAFT SHUTDOWN ALL passes its ALL on, which the log does not get."""
+    if len(words) == 1:
+        logger.warning(
+            "RAFT.SHUTDOWN stops every node. That spelling is deprecated, because it is easily "
+            "mistaken for RAFT SHUTDOWN, which stops one; send RAFT SHUTDOWN ALL instead"
+        )
+    elif option(words.pop()) != "ALL":
+        raise syntax_error()
+
+
 @COMMANDS.write(
-    "raft.shutdown", "0.1.0", "Stops every node; see RAFT SHUTDOWN ALL.", grows=False, acl=ADMIN
+    "raft.shutdown [ALL]",
+    "0.1.0",
+    "Deprecated; use RAFT SHUTDOWN ALL.",
+    most=1,
+    grows=False,
+    acl=ADMIN,
+    prepare=_prepare_shutdown_all,
 )
 def do_shutdown_all(node: AdminHost, words: Words) -> bool:
     """Stop this node, unless the entry is an old one."""
@@ -375,7 +395,7 @@ def _help_lines() -> list[str]:
     """RAFT HELP: the subcommands, and then the commands whose real names have a dot."""
     either_way, only_with_dot = [], []
     for name, spec in sorted(SPECS.items()):
-        if not name.startswith("raft."):
+        if not name.startswith("raft.") or name == "raft.shutdown":
             continue
         word = name.removeprefix("raft.")
         usage = f"{word.upper()} {spec.syntax}".strip()
@@ -429,7 +449,7 @@ def do_raft(node: AdminHost, words: Words) -> object:
     if name == "SHUTDOWN" and size == 2:
         return shut_down_safely(node)
     if name == "SHUTDOWN" and size == 3 and option(words[2]) == "ALL":
-        return node.request_async("raft.shutdown")
+        return node.request_async("raft.shutdown", "ALL")
     if name == "HELP" and size == 2:
         return [Status(line) for line in _help_lines()]
     if name in ("INFO", "LOG", "SNAPSHOT", "TRANSFER", "SHUTDOWN", "HELP"):

@@ -290,7 +290,8 @@ def test_raft_commands_reach_the_node(node: FakeNode) -> None:
     snapshot = ("request_snapshot",)
     assert node.calls == [
         add, add, remove, remove, snapshot, snapshot, snapshot,
-        ("request_transfer", "2"), ("request_transfer", ""), ("request_async", "raft.shutdown"),
+        ("request_transfer", "2"), ("request_transfer", ""),
+        ("request_async", "raft.shutdown", "ALL"),
         ("read_log", 1, 5), ("read_log", None, None), ("read_log", 7, None),
     ]  # fmt: skip
     node.calls.clear()
