@@ -17,6 +17,7 @@ from pyraft_fast._tools.data.connection_flags import (
     add_client_flags,
     client_options,
     explained,
+    with_hosts,
 )
 from pyraft_fast._tools.data.download import write_file
 from pyraft_fast._tools.replay.program import ReplayProgram
@@ -61,7 +62,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 def _parser() -> argparse.ArgumentParser:
     parser = tool_parser("versions", DESCRIPTION, EPILOG)
-    parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
+    parser.add_argument("address", type=with_hosts, metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
         "--program",
         metavar="FILE",

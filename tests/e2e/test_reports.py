@@ -23,6 +23,7 @@ from pyraft_fast import Index, Machine, Node, Stored, Timers, open_snapshot, rea
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError, ConfigError, NoPerm
 from tests.e2e.cluster import eventually, free_port
+from tests.e2e.command_line import command
 
 COUNT = 250  # more than a page of `state`
 
@@ -229,3 +230,26 @@ def test_a_write_is_counted_under_its_own_name(node, client, http):
         return (found.get("calls"), found.get("errors"), desk["timers"]["waiting"]) == (6, 3, 0)
 
     eventually(on_the_page)
+
+
+def test_all_tools_take_a_bare_port_and_count_no_timers(tmp_path):
+    class Seats(Machine):
+        holders: dict[str, str]
+        timers: Timers
+
+        @write
+        def hold(self, seat: str) -> None:
+            self.holders[seat] = "ann"
+            self.timers.after(900, key=seat).hold(seat)
+
+    with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, machines=[Seats]) as node:
+        node.sync[Seats].hold("a1")
+        node.sync[Seats].hold("a2")
+        port, export = node.port, tmp_path / "dump.rdb"
+        assert " 2 items" in command("status", port)[1]
+        assert " 2 items" in command("versions", port)[1]
+        assert " 2 items" in command("backup", f"{port},{node.addr}", tmp_path / "backup")[1]
+        assert '"a2": "ann"' in command("state", "seats", "-a", f"{node.addr}, {port}")[1]
+        assert command("rebalance", port) == command("rebalance", node.addr)
+        export.write_bytes(b"REDIS0009\xff" + bytes(8))
+        assert command("import", export, "--to", port)[0] == 0

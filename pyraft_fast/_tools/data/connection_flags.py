@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -13,9 +14,16 @@ from pyraft_fast.errors import ConfigError, NoAuth, NoPerm
 
 PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # shared with redis-cli
 ADDRESS_HELP: Final = (
-    "a node of the cluster, or several: HOST:PORT,HOST:PORT; with TLS "
+    "a node of the cluster, or several: HOST:PORT,HOST:PORT; PORT alone is on this host; with TLS "
     "rediss://HOST:PORT?ssl_ca_certs=FILE"
 )
+
+
+def with_hosts(members: str) -> str:
+    """Put this host before each bare port of a list. Every tool reads its ADDRESS with this."""
+    if "://" in members:  # a password may have digits between commas
+        return members
+    return re.sub(r"(?<![^,])\s*([0-9]+)\s*(?![^,])", r"127.0.0.1:\1", members)
 
 
 def add_client_flags(parser: argparse.ArgumentParser) -> None:

@@ -26,6 +26,7 @@ from pyraft_fast._tools.data.connection_flags import (
     explained,
     read_cluster,
     read_password,
+    with_hosts,
 )
 from pyraft_fast._tools.data.deadlines import clock_warning
 from pyraft_fast._tools.data.files import copy_file
@@ -113,7 +114,9 @@ def _parser() -> argparse.ArgumentParser:
         help="redis://USER:PASSWORD@HOST:PORT/DB (rediss:// with TLS; all databases, if none is "
         "named), zk://HOST:PORT, a file, or a folder",
     )
-    parser.add_argument("--to", required=True, metavar="ADDRESS", help=ADDRESS_HELP)
+    parser.add_argument(
+        "--to", required=True, type=with_hosts, metavar="ADDRESS", help=ADDRESS_HELP
+    )
     parser.add_argument("--follow", action="store_true", help="keep copying changes until Ctrl-C")
     parser.add_argument(
         "--delete",

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import re
 from typing import Any, Final
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
-from pyraft_fast._tools.data.connection_flags import explained, with_login
+from pyraft_fast._tools.data.connection_flags import explained, with_hosts, with_login
 from pyraft_fast.client._addresses import ParsedAddresses
 from pyraft_fast.client._binding import favourite
 from pyraft_fast.client._census import START_SECONDS, take_census
@@ -39,9 +38,7 @@ ERRORS_BY_CODE: Final = {ClusterDown.code: ClusterDown, Loading.code: Loading}
 
 def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddresses:
     """Combine addresses, which may be bare ports, with the flags for logging in."""
-    address = DEV_PORTS if address is None else address
-    is_bare = re.fullmatch(r"\d+(,\d+)*", address)
-    return with_login(re.sub(r"(\d+)", r":\1", address) if is_bare else address, args)
+    return with_login(with_hosts(DEV_PORTS if address is None else address), args)
 
 
 def in_one_cluster(named: ParsedAddresses) -> ParsedAddresses:

@@ -27,6 +27,7 @@ from pyraft_fast._tools.data.connection_flags import (
     add_client_flags,
     client_options,
     explained,
+    with_hosts,
 )
 from pyraft_fast._tools.data.outages import Outages
 from pyraft_fast.client._base import OneCluster
@@ -119,7 +120,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 def _parser() -> argparse.ArgumentParser:
     parser = FlagParser(prog="pyraft-fast rebalance", description=DESCRIPTION, allow_abbrev=False)
-    parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
+    parser.add_argument("address", type=with_hosts, metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
         "--remove",
         type=int,

@@ -85,12 +85,24 @@ class VersionStatus:
 
     def summaries(self) -> list[dict[str, Any]]:
         """Return each machine's name, version and number of items, not counting timers."""
-        summaries = []
-        for name, lineage in sorted(self._lineages.items()):
-            tables, timers = lineage.newest.tables, lineage.newest.shape.timers
-            count = sum(len(table.data) for field, table in tables.items() if field not in timers)
-            summaries.append({"name": name, "version": lineage.active, "items": count})
-        return summaries
+        return [
+            {"name": name, "version": lineage.active, "items": self._count_items(name)}
+            for name, lineage in sorted(self._lineages.items())
+        ]
+
+    def _count_items(self, name: str) -> int:
+        """Count the items of a machine's stored dicts, as `backup` does. Timers are no items."""
+        if (lineage := self._lineages.get(name)) is not None:
+            releases = lineage.releases.values()
+            timers = {field for release in releases for field in release.shape.timers}
+        else:  # only other nodes have its class
+            kinds = catalog.entry_of(self._databases, name).kinds
+            timers = set(kinds.timers if kinds else ())
+
+        # The store that is named after the machine itself holds its single values.
+        left_out = {name, *(f"{name}.{field}" for field in timers)}
+        stores = catalog.stores_of(self._databases, name)
+        return sum(len(store.data) for store in stores if store.number not in left_out)
 
     def report(self, cluster: MigrationHost) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""
@@ -111,14 +123,12 @@ class VersionStatus:
         databases = self._databases
         entry = catalog.entry_of(databases, name)
         version = catalog.stored_version(databases, name)
-        # The store that is named after the machine itself holds its single values.
-        tables = [store for store in catalog.stores_of(databases, name) if store.number != name]
         conflict = self._lineages[name].conflict if name in self._lineages else ""
         return {
             "version": version,
             # The highest version that the machine can reach with the classes that all nodes share.
             "possible": max([version, *shared_versions]),
-            "items": sum(len(store.data) for store in tables),
+            "items": self._count_items(name),
             "nodes": usable,
             "migration": self._progress_of(name, entry),
             "problem": entry.problem or conflict,
