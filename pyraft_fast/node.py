@@ -519,8 +519,8 @@ class RaftNode(NodeContextManager):
     def load(self, filename: str) -> bool:
         """Create a new cluster from this snapshot (ours or pyraft's) at the next `start()`.
 
-        Returns False if the node already has files, which it then keeps using. Raises StorageError
-        if the snapshot cannot be read.
+        Returns False if the node already has files, such as those from `restore`, which it then
+        keeps using. Raises StorageError if the snapshot cannot be read.
         """
         if self.engine.running or self.engine.remote is not None:
             raise StartError("load() must be called before start()")

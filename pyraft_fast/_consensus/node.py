@@ -116,6 +116,7 @@ class ConsensusNode:
         self._control: Control | None = None  # set along with the driver
         self._joiner: Joiner | None = None
         self._founding_backup = ""  # the backup on which this process has seen its cluster founded
+        self._founders: tuple[str, ...] = ()  # and the nodes that took part
         self._recovered: recovery.RecoveredState | None = None
         self._pool = system.make_pool(1, thread_name_prefix="snapshots")
         self.auth = make_authenticator(
@@ -210,7 +211,6 @@ class ConsensusNode:
                     "a node without a vote cannot found a cluster: name a member of one with -e"
                 )
             self.log(logging.INFO, f"founding cluster {cluster:016x} of one node{data}")
-            self._founding_backup = settings.backup
             await loop.run_in_executor(None, found_cluster, 1)
             return
         self._report_ready(0, incarnation, 1, None)
@@ -224,8 +224,8 @@ class ConsensusNode:
                 None, recovery.is_restored, settings, system.disk
             )
         verdict = await joiner.run(refusal, is_restored)
-        if isinstance(verdict, Bootstrap) or joiner.is_founded_on_backup:
-            self._founding_backup = settings.backup
+        if settings.backup and joiner.founders:
+            self._founding_backup, self._founders = settings.backup, joiner.founders
         if isinstance(verdict, Bootstrap):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
@@ -569,7 +569,7 @@ class ConsensusNode:
             me.cluster,
             False,
             out,
-            (),
+            self._founders,
             leader,
             self._founding_backup,
         )

@@ -30,24 +30,43 @@ def test_a_restored_node_refuses_its_parent_and_keeps_the_backup(
     eventually(lambda: with_flag.client().get("order") == "paid", what=with_flag.text)
 
 
-def test_a_restored_node_joins_only_a_cluster_founded_on_its_backup(
+def backups_of(lost: Node, folder: Path, *days: str) -> None:
+    """Write a backup for each day, which is also the value of its key `day`."""
+    eventually(lost.start().is_ready)
+    for day in days:
+        lost.client().set("day", day)
+        assert command("backup", lost.addr, folder / day)[0] == 0
+    lost.stop()
+
+
+def test_a_restored_node_joins_only_a_cluster_that_it_has_helped_to_found(
     nodes: Callable[..., Node], tmp_path: Path
 ) -> None:
-    lost, founder, twin, drill = nodes("lost").start(), nodes("1"), nodes("2"), nodes("drill")
-    eventually(lost.is_ready)
-    for day in ("monday", "tuesday"):
-        lost.client().set("day", day)
-        assert command("backup", lost.addr, tmp_path / day)[0] == 0
-    lost.stop()
-    for node, day in ((founder, "tuesday"), (twin, "tuesday"), (drill, "monday")):
-        assert command("restore", tmp_path / day, "-i", node.nid, "--dir", node.folder)[0] == 0
+    """The same backup is no proof: production may itself have been restored from that file."""
+    founder, twin, copy = nodes("1"), nodes("2"), nodes("copy")
+    backups_of(nodes("lost"), tmp_path, "monday")
+    for node in founder, twin, copy:
+        assert command("restore", tmp_path / "monday", "-i", node.nid, "--dir", node.folder)[0] == 0
 
-    founder.start()
+    founder.start("-e", twin.addr)
     twin.start("-e", founder.addr)
-    drill.start("-e", founder.addr)
-    eventually(lambda: twin.client().get("day") == "tuesday", what=twin.text)
-    eventually(lambda: drill.process.poll() == 1, what=drill.text)
-    assert "does not join it" in drill.text()
+    eventually(lambda: twin.client().get("day") == "monday", what=twin.text)
+    copy.start("-e", f"{founder.addr},{twin.addr}")
+    eventually(lambda: copy.process.poll() == 1, what=copy.text)
+    assert "does not join it" in copy.text()
+
+
+def test_a_restore_wins_over_a_flag_that_has_stayed_on_all_nodes(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    other, restored = nodes("1"), nodes("2")
+    backups_of(nodes("lost"), tmp_path, "monday", "friday")
+    assert command("restore", tmp_path / "friday", "-i", "2", "--dir", restored.folder)[0] == 0
+    for node in other, restored:
+        node.start("-e", f"{other.addr},{restored.addr}", "-l", str(tmp_path / "monday"))
+    for node in other, restored:
+        assert eventually(lambda at=node: at.client().get("day"), what=node.text) == "friday"
+        assert "is not loaded" in node.text()
 
 
 def test_a_client_follows_through_a_recovery_and_a_restore(nodes: Callable[..., Node]) -> None:

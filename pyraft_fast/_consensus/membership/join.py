@@ -12,10 +12,11 @@ Nodes that were given a backup are preferred as founders, and must all have the 
 used only for a new cluster. A node that finds an existing cluster gets its data from there. So
 nodes without a backup found no cluster while they are probed by an unlisted node that has one.
 
-A node that `restore` has prepared joins only a cluster that has just been founded on the same
-backup, as when `restore` was run on all nodes. Otherwise a drill could run on production. Members
-vouch for that until they restart. `-l` promises less, because it may stay in a command line: a
-member that has lost its disk must get back in, even if the flag names last night's backup.
+A node that `restore` has prepared joins only a cluster that it has helped to found on the same
+backup, as when `restore` was run on all nodes. Otherwise a copy could run on production, even if
+both come from one file. Members vouch for that until they restart. `-l` promises less, because it
+may stay in a command line: a member that has lost its disk must get back in, even if the flag names
+last night's backup. For the same reason, a restored node's backup wins over one from `-l`.
 
 `decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
 """
@@ -70,12 +71,14 @@ class Probe(Struct, frozen=True):
 class ProbeReply(Struct, frozen=True):
     """A node's answer to a probe.
 
-    - `listing`: the ids on its list, empty until all of them have answered it.
+    - `listing`: the ids on its list, empty until all of them have answered it. A member names the
+      nodes with which it has seen its cluster founded on a backup, if any.
     - `loads`: it has a backup to load.
     - `backup`: identifies that backup by its contents. A member names the one on which it has seen
       its cluster founded, if any.
     - `names`: the listed host names under which it has found other nodes.
     - `observes`: it will not be a voter.
+    - `is_restored`: its backup comes from `restore`, and not from `-l`.
     """
 
     nid: Name
@@ -89,6 +92,7 @@ class ProbeReply(Struct, frozen=True):
     backup: Name = ""
     names: Annotated[tuple[str, ...], Meta(max_length=256)] = ()
     observes: bool = False
+    is_restored: bool = False
 
     def value(self) -> dict[str, object]:
         """The fields as they are sent."""
@@ -192,15 +196,23 @@ def _may_found(
             reason = f"node {other.nid}'s list ({theirs}) is not ours ({', '.join(mine)})"
             return ProbeDelay(reason, bool(other.listing) and not expect)
     loading = [a for a in (me, *others) if a.loads]
-    backups = {a.backup: a.nid for a in loading if a.backup}
-    if len(backups) > 1:
+    # With equal backups we choose the founder as earlier releases do, or two nodes might found.
+    if len(_backups_of(loading)) > 1:
+        loading = [a for a in loading if a.is_restored] or loading
+    if len(backups := _backups_of(loading)) > 1:
         shown = "; ".join(f"node {nid}: {backup}" for backup, nid in sorted(backups.items()))
-        reason = f"different files were given with -l ({shown}); give all nodes the same, or one"
+        how = "to `restore`" if loading[0].is_restored else "with -l"
+        reason = f"different files were given {how} ({shown}); give all nodes the same, or one"
         return ProbeDelay(reason, True)
     founder = min(loading or [me, *others], key=lambda a: a.nid)
     if founder.nid != me.nid:
         return ProbeDelay(f"node {founder.nid} will found the cluster")
     return Bootstrap(len(mine))
+
+
+def _backups_of(nodes: Sequence[ProbeReply]) -> dict[str, str]:
+    """The different backups of these nodes, each with the id of a node that has it."""
+    return {node.backup: node.nid for node in nodes if node.backup}
 
 
 def _is_same(me: ProbeReply, other: ProbeReply) -> bool:
@@ -261,7 +273,8 @@ class Joiner:
         self._groups: set[str] = set()  # listed names behind which more nodes may appear
         self._loader, self._loader_until = "", 0.0  # the last node with a backup to probe this one
         self.is_backup_shared = False  # another new node was started with the same backup
-        self.is_founded_on_backup = False  # a member says so of the cluster to join
+        # The nodes that have founded the cluster on this node's backup, if this is one of them.
+        self.founders: tuple[str, ...] = ()
 
     def answer(self) -> ProbeReply:
         """This node's answer to probes while it is still looking."""
@@ -288,8 +301,9 @@ class Joiner:
         creating a cluster passes `refusal`, which is raised once all listed nodes turn out to be
         new. It keeps its list to itself, so that they cannot create one either.
 
-        If the node `is_restored`, a cluster with other data than its backup raises StartError too.
+        If the node `is_restored`, a cluster that was founded without it raises StartError too.
         """
+        self._me = structs.replace(self._me, is_restored=is_restored)
         while True:
             answers, given = await self._ask_all()
             groups = sorted(self._groups)
@@ -305,8 +319,10 @@ class Joiner:
             self._compare_backups(answers)
             verdict = delay or decide(self._me, answers, given, self._expect, groups)
             if isinstance(verdict, Bootstrap):
+                # Unlike `listing`, this includes observers, which may have been restored too.
+                self.founders = tuple(sorted({*listing, *(a.nid for a in answers.values() if a)}))
                 return verdict
-            if isinstance(verdict, Join) and is_restored and not self.is_founded_on_backup:
+            if isinstance(verdict, Join) and is_restored and not self.founders:
                 if None not in answers.values():
                     raise StartError(_why_not_joined(verdict))
                 # The silent node may be the founder, and the only one that knows the backup.
@@ -383,7 +399,8 @@ class Joiner:
         matching = [a for a in others if self._me.loads and a.backup == self._me.backup]
         if any(not other.cluster for other in matching):
             self.is_backup_shared = True
-        self.is_founded_on_backup = any(other.cluster for other in matching)
+        vouching = (a.listing for a in matching if a.cluster and self._me.nid in a.listing)
+        self.founders = next(vouching, ())
 
     async def _probe(self, address: Address, listed: str) -> ProbeReply | None:
         me = self._me
@@ -417,9 +434,9 @@ class Joiner:
 def _why_not_joined(found: Join) -> str:
     return (
         f"this node was restored to begin a new cluster, but finds cluster {found.cluster:016x} at "
-        f"{', '.join(found.addresses)}, and does not join it. For a separate cluster, take those "
-        "nodes out of -e or `members`. To replace that cluster, stop its nodes and move their "
-        "folders away. To join it, use an empty folder"
+        f"{', '.join(found.addresses)}, and does not join it. To look at the data, add --drill. "
+        "For a separate cluster, take those nodes out of -e or `members`. To replace that cluster, "
+        "stop its nodes and move their folders away. To join it, use an empty folder"
     )
 
 

@@ -105,6 +105,28 @@ def test_the_node_with_a_snapshot_to_load_founds() -> None:
     assert founders == ["n3"]
 
 
+@pytest.mark.parametrize(
+    ("backup", "restored", "founders"),
+    [("june", ["n3"], ["n3"]), ("may", ["n3"], ["n1"]), ("june", ["n2", "n3"], [])],
+)
+def test_a_restored_node_founds_in_place_of_those_with_another_file_from_a_flag(
+    backup: str, restored: list[str], founders: list[str]
+) -> None:
+    """With equal files, n1 must found: on release 0.10, it would do so whatever n3 decides."""
+    answers = {
+        nid: make_answer(
+            nid,
+            listing=NODES,
+            loads=True,
+            backup=backup if nid == "n3" else "may",
+            is_restored=nid in restored,
+        )
+        for nid in NODES
+    }
+    verdicts = {me: decide(answers[me], listed(me, **answers), {}) for me in NODES}
+    assert [me for me in NODES if verdicts[me] == Bootstrap(3)] == founders
+
+
 def test_a_given_id_must_be_the_one_that_answers() -> None:
     answers = listed("n1", n2=make_answer("n9", listing=("n1", "n9")))
     verdict = decide(make_answer("n1"), answers, {"n2:5000": "n2"})
