@@ -143,6 +143,7 @@ class RaftNode(NodeContextManager):
             self,
             in_direct_read=lambda: self.engine.in_direct_read(),
             cluster=lambda: self.engine.cluster(),
+            is_drill=settings.drill,
         )
         self._machine_calls: dict[str | float | None, Any] = {}  # by read level or timeout
         self.engine = Engine(self, self.settings)

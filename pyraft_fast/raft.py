@@ -113,7 +113,7 @@ VARIABLES = {
 # The sections of --help, and how the flags in each begin. The last one takes all other flags.
 SECTIONS = {
     "the node and its cluster": ("-i", "-a", "-e", "-o", "-l", "--dir", "--bind", "--expect",
-                                 "--observer", "--dedicated", "--replace-", "--config"),
+                                 "--observer", "--drill", "--dedicated", "--replace-", "--config"),
     "consistency and timing": ("--reads", "--fsync", "--digests", "--heartbeat-", "--election-",
                                "--log-max"),
     "clients and memory": ("--timeout", "--max", "--client-", "--proto-", "--notify-",
@@ -246,6 +246,8 @@ def parse_default_args(
         checked, warnings = _complete(args)
     except ConfigError as error:
         parser.error(str(error))
+    if checked.drill:  # one process holds the keys of all groups
+        _put(args, {"group_count": 1})
     # Read password files only once: they may be pipes, as with <(vault read ...).
     if checked.password_file:
         _put(args, {"password": checked.password, "password_file": None})

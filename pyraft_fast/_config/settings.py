@@ -570,6 +570,13 @@ class Settings:
         "hold all data and serve clients, but never vote or count towards a majority",
         default=False,
     )
+    drill: bool = _setting(
+        "--drill",
+        "run on restored data without harm: stay alone whatever -e and --groups say, run no leader "
+        "tasks or timers, and hand out no jobs of a Queue or Schedule",
+        _yes_no,
+        default=False,
+    )
     dedicated: bool = _setting(
         "--dedicated",
         "in a web server, run the node in a process of its own, so that a busy worker cannot slow "
@@ -797,6 +804,9 @@ class Settings:
                 except ConfigError as error:
                     raise ConfigError(f"{name}: {error}") from None
 
+        if self.drill:  # its settings may be production's, but must not lead there
+            self.ensemble = self.expect = self.group_number = self.group_seeds = None
+            self.group_count, self.observer = 1, False
         others = other_members(self.ensemble, self.nid, self.addr)
         self.alone_in_list = bool(self.ensemble) and not others
         self.ensemble = others

@@ -26,7 +26,7 @@ from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.file_watch import FileWatch
 from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
-from pyraft_fast._consensus.membership import rollback_detector
+from pyraft_fast._consensus.membership import drill, rollback_detector
 from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
 from pyraft_fast._consensus.membership.id_claims import IdClaims
@@ -171,6 +171,8 @@ class ConsensusNode:
             promises.allowed_ms,
             self._system.new_seed(),
         )
+        if settings.drill:
+            drill.check_members(settings, raft.membership)
         await self._relocation.begin(raft.membership, raft.incarnation)
         driver = self._run(recovered, raft)
         driver.raft.term_skip = rollback_detector.term_skip(driver.raft, start)
@@ -188,6 +190,8 @@ class ConsensusNode:
 
     async def _find_cluster(self, found: recovery.FolderContents) -> None:
         settings, system = self._settings, self._system
+        if settings.drill:
+            drill.check_backup(settings)
         incarnation = self._rng.randint(1, INCARNATION_MAX)
         cluster = new_cluster_id(self._rng)
         self.identity = self.identity._replace(incarnation=incarnation)
@@ -542,6 +546,8 @@ class ConsensusNode:
                 self._joiner.probed(probe)
             self._other_clusters.seen(probe.addr, probe.cluster, self.identity.cluster)
             return self._probe_answer().value()
+        if self._settings.drill:
+            raise drill.refusal(self.identity.nid)
         if op == "INVITE":
             return self._accept_invitation(convert(args, Invitation, "an invitation").addr)
         if self._control is None:

@@ -354,7 +354,8 @@ class Lifecycle(DataView):
         except Exception:
             self.shutdown()
             raise
-        self._supervisor.start()
+        if not self.settings.drill:
+            self._supervisor.start()
 
     def _stop_serving(self, withdraw: Callable[[], None]) -> None:
         """Undo `_serve`.

@@ -24,6 +24,7 @@ def make_machine(
     transaction: MachineTransaction,
     find_other: Callable[[type[Machine]], Machine],
     get_random: Callable[[], random.Random],
+    is_drill: bool,
 ) -> Machine:
     """Create a machine. The two functions implement its `self.other` and `self.random`."""
     kind = shape.kind
@@ -65,6 +66,7 @@ def make_machine(
         _fields=fields,
         _others=find_other,
         _random=get_random,
+        _is_drill=is_drill,
     )
     # A cache such as a `cached_property` would keep a result after the state has changed. This
     # has the transaction clear the machine's caches before each command.

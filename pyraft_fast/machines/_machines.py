@@ -78,7 +78,7 @@ class Machines:
 
     `in_direct_read()` tells whether the running command is a read in its caller's thread.
     `cluster()` returns the cluster's id, or 0 until that is known. The defaults, `bool` and `int`,
-    serve as functions that return False and 0.
+    serve as functions that return False and 0. `is_drill` is the node's flag `--drill`.
     """
 
     def __init__(
@@ -87,8 +87,10 @@ class Machines:
         is_checked: bool = False,  # a released parameter, which has no effect
         in_direct_read: Callable[[], bool] = bool,
         cluster: Callable[[], int] = int,
+        is_drill: bool = False,
     ) -> None:
         self._node = node
+        self._is_drill = is_drill
         # While the cluster, or a log that is replayed, is at an earlier level, this object swaps in
         # the codecs and checks of that level. So we tell it of each command, and the transaction
         # calls its `enter` whenever the level has changed.
@@ -148,7 +150,8 @@ class Machines:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
         find_other = partial(self._other, kind.machine_name)
         machines = [
-            make_machine(shape, self._transaction, find_other, self._random) for shape in shapes
+            make_machine(shape, self._transaction, find_other, self._random, self._is_drill)
+            for shape in shapes
         ]
         # A new machine may get its data from the `migrate` of another, and would seem empty until
         # then. `awaited_by` names that other machine, so that the lineage can refuse early calls.

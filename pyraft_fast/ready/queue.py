@@ -207,6 +207,8 @@ class Queue(Machine):
     def _lease_jobs(self, count: int, lease: float) -> list[Job]:
         """Requeue the jobs whose lease or delay has ended, and then lease up to `count` jobs."""
         check_lease(lease)
+        if self._is_drill:  # these are production's jobs, and a worker would do them again
+            return []
         for id in self._ended_leases():
             self._return(id)
         for id in self._ended_delays(count):

@@ -165,8 +165,9 @@ class Schedule(Machine):
         self._wake()
 
         # A command that has looked at a whole dict is woken by any change to its machine. So the
-        # expiry of an alarm ends this wait, although we never read `alarms`.
-        if not self.awake:
+        # expiry of an alarm ends this wait, although we never read `alarms`. A drill's runs are
+        # production's, and a worker would do them again.
+        if not self.awake or self._is_drill:
             self.wait(wait, line="claim")
 
         run = self.runs[next(iter(self.awake))]

@@ -68,5 +68,5 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
 }
 SWITCHES = {
     "observer", "overwrite_peer", "accept_changes", "check_machines", "protected", "tls_cluster",
-    "accept_unproven", "dedicated",
+    "accept_unproven", "dedicated", "drill",
 }  # fmt: skip

@@ -41,7 +41,8 @@ class TimerDriver:
     """Watches the timers of all machines. Loop thread only.
 
     `submit` sends a command as a client would. `log_time_ms` reads the clock that stamps log
-    entries. `on_round` is called before each of the leader's rounds.
+    entries. `on_round` is called before each of the leader's rounds. Unless it `may_run` timers,
+    the driver only counts them.
     """
 
     def __init__(
@@ -52,6 +53,7 @@ class TimerDriver:
         submit: Callable[[list[Any], Future], object],
         log_time_ms: Callable[[], int],
         on_round: Callable[[], None],
+        may_run: bool = True,
     ) -> None:
         self._host = host
         self._loop = loop
@@ -59,6 +61,7 @@ class TimerDriver:
         self._submit = submit
         self._log_time_ms = log_time_ms
         self._on_round = on_round
+        self._may_run = may_run
         self._leads = False
         self._timer: asyncio.TimerHandle | None = None
         self._is_soon = False  # a round begins in the next turn
@@ -72,7 +75,7 @@ class TimerDriver:
 
     def lead(self, leads: bool) -> None:
         """Set whether this node leads."""
-        if leads != self._leads:
+        if self._may_run and leads != self._leads:
             self._leads = leads
             self._schedule_round(0 if leads else None)
 
@@ -92,7 +95,7 @@ class TimerDriver:
 
         if self._leads:
             self._changed()  # the data may have been replaced, or their index completed
-        elif may_step_in and not self._unanswered:
+        elif self._may_run and may_step_in and not self._unanswered:
             due = self._find_due(OVERDUE_MS)[0]
             before = self._overdue
             self._overdue = {tuple(timer) for timer in due}

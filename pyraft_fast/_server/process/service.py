@@ -149,6 +149,7 @@ class NodeService:
             submit=lambda words, answer: self.call(Call(words, 0, answer)),
             log_time_ms=shard.clocks.now_ms,
             on_round=shard.pipeline.timer_round_began,
+            may_run=not settings.drill,
         )
         # Users are replicated, so a node knows them only once it has caught up. Until then, this
         # limits what clients may do, and checks logins against a copy of the users in a file.

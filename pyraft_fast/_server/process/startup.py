@@ -27,6 +27,9 @@ from pyraft_fast.errors import StartError, StorageError
 CLIENT_BACKLOG: Final = 511
 PEER_BACKLOG: Final = 128
 NIDS_SHOWN: Final = 8
+DRILL_WARNING: Final = (
+    "this node has --drill: it stays alone, runs no leader tasks or timers, and hands out no jobs"
+)
 
 
 def make_folder(folder: str) -> None:
@@ -62,6 +65,7 @@ def clean_folder(folder: str, nid: str) -> None:
 def config_warnings(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
     return [
+        *([DRILL_WARNING] if settings.drill else []),
         *_address_warnings(settings),
         *_failover_warnings(settings),
         *_limit_warnings(settings),

@@ -25,7 +25,7 @@ STOP_SECONDS_MAX: Final = 8.0  # in which no snapshot grows
 REFUSAL_SECONDS: Final = 1.5  # for the leader to retry a migration that failed before the save
 KEYS: Final = (
     "Type a key and Enter: k kills the leader, r brings it back, a node's number toggles it, "
-    "e starts over with empty data."
+    "e deletes the data and starts over."
 )
 START_OVER: Final = "To delete the data and start over, type e and Enter."
 

@@ -281,6 +281,7 @@ class Machine:
         _shape: ClassVar[DeclaredParts]  # `shape_of` sets it
     _random: Callable[[], random.Random]
     _others: Callable[[type[Machine]], Machine]
+    _is_drill: bool  # the node has `--drill`, so ready-made machines hand out no work
 
     # These are attributes so that `_legacy` can replace them on an instance, to replay old logs.
     __assign_table, __assign_attribute, __waiting = assign_table, assign_attribute, NothingYet
