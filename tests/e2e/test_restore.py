@@ -7,9 +7,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
+import redis
 
 from pyraft_fast._server.process.restore import Backup, restore
 from tests.e2e.cluster import Cluster, Node, eventually
+from tests.e2e.command_line import command
 
 SECONDS = 20.0
 
@@ -136,3 +138,24 @@ def test_nodes_found_no_empty_cluster_while_an_unlisted_one_has_the_backup(
     for node in three.nodes:
         node.start("-e", everybody, *["-l", str(backup)] * (node is later))
     await_data(three, key="value")
+
+
+def test_a_restore_says_how_to_revoke_the_passwords_that_it_brings_back(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    old, new, file = nodes("old").start(), nodes("new"), tmp_path / "backup"
+    eventually(old.is_ready)
+    with old.client() as client:
+        client.execute_command("ACL SETUSER shop on >lost")
+        client.execute_command("ACL SETUSER gone off >unused")
+        client.execute_command("ACL SETUSER default >leaked")
+    assert command("backup", f"redis://:leaked@{old.addr}", file)[0] == 0
+    status, said = command("restore", file, "-i", "new", "--dir", new.folder)
+    assert status == 0 and "of these users: 'default', 'shop'." in said
+
+    new.start("--requirepass", "current")
+    eventually(lambda: new.client(password="leaked").set("key", 1), what=new.text)
+    new.client(password="current").execute_command(said.splitlines()[-1].strip())
+    assert new.client(password="current").get("key") == "1"
+    with pytest.raises(redis.AuthenticationError):
+        new.client(password="leaked").get("key")
