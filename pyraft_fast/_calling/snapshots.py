@@ -42,6 +42,7 @@ logger = get_logger(__name__)
 
 M = TypeVar("M", bound=Machine)
 PROGRESS_ITEMS: Final = 4096  # items between two updates of the progress line
+WARNING: Final = "warning: "  # begins such a line of `restore`
 
 
 @contextmanager
@@ -56,7 +57,8 @@ def open_snapshot(
     """A read-only copy of a machine, from a backup file, an archive or a node's folder.
 
     It has the machine's fields, indexes and reads. `others` are the machines that those reads use.
-    For a folder, the options mean what they do for `pyraft-fast restore`.
+    For a folder, the options mean what they do for `pyraft-fast restore`. Its warnings go to
+    our logger.
     """
     with ExitStack() as stack:
         path = os.fspath(source)
@@ -93,6 +95,10 @@ def _restore(
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         raise StorageError(done.stderr.strip())
+    # These say that writes may be missing, as when the archive ends before `until`.
+    for line in done.stderr.splitlines():
+        if line.startswith(WARNING):
+            logger.warning("%s: %s", source, line.removeprefix(WARNING))
     return NodeFile.LOAD.path(folder, "copy")
 
 

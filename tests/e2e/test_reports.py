@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import gzip
 import json
 import subprocess
@@ -22,7 +23,7 @@ from pydantic import BaseModel, SecretStr
 from pyraft_fast import Index, Machine, Node, Stored, Timers, open_snapshot, read, write
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import CommandError, ConfigError, NoPerm
-from tests.e2e.cluster import eventually, free_port
+from tests.e2e.cluster import connect, eventually, free_port
 from tests.e2e.command_line import command
 
 COUNT = 250  # more than a page of `state`
@@ -205,7 +206,8 @@ def test_the_log_shows_fields_and_hides_secrets(node, client, folder):
     client[Desk].invite(User(number=472, pin=SecretStr("hidden-3")), SecretStr("hidden-4"))
     client.command("desk.invite", '{"number": 473, "pin": "hidden-5"}', "hidden-6")
     commands = [json.loads(line)["command"] for line in tool("log", folder, "--json").splitlines()]
-    invited = [json.loads(words[1]) for words in commands if words[0].startswith("desk.invite")]
+    invited = [words[1] for words in commands if words[0].startswith("desk.invite")]
+    invited[2] = json.loads(invited[2])  # a Redis client has sent it as text
     assert invited == [{"number": number, "pin": "(redacted)"} for number in (471, 472, 473)]
     assert "hidden" not in str(commands)
     assert [words[-1] for words in commands if words[0].startswith("desk.timers")] == ["tag"]
@@ -253,3 +255,57 @@ def test_all_tools_take_a_bare_port_and_count_no_timers(tmp_path):
         assert command("rebalance", port) == command("rebalance", node.addr)
         export.write_bytes(b"REDIS0009\xff" + bytes(8))
         assert command("import", export, "--to", port)[0] == 0
+
+
+def test_a_snapshot_warns_if_the_log_ends_before_its_time(node, client, folder, caplog):
+    with open_snapshot(folder, Desk, until=datetime.now(timezone.utc) + timedelta(hours=1)):
+        assert "Any writes between these times are missing" in caplog.text
+
+
+@dataclass
+class Guest:
+    name: str
+    age: int | None = None
+    photo: bytes = b""
+
+
+class Seating(Machine):
+    seats: dict[int, str]
+
+    @write
+    def assign(self, seat: int, guest: Guest | None, note: str | list[str] | None) -> None:
+        self.seats[seat] = repr((guest, note))
+
+    @read
+    def show(self) -> dict[int, str]:
+        return dict(self.seats)
+
+
+def with_bytes(found):
+    return base64.b64decode(found["base64"]) if found.keys() == {"base64"} else found
+
+
+def test_logged_calls_can_be_repeated_as_the_help_says(tmp_path):
+    with (
+        Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, machines=[Seating]) as node,
+        Client(node.addr) as client,
+        connect(node.port) as plain,
+    ):
+        client[Seating].assign(1, None, "None")
+        client[Seating].assign(2, Guest("ann", 30, b"\xff\0"), ["window"])
+        node.sync[Seating].assign(3, Guest("bob"), '["window"]')
+        plain.execute_command("seating.assign@1", 4, '{"name": "eve"}', '["aisle"]')
+        acknowledged = client[Seating].show()
+        lines = command("log", tmp_path, "--json", "--grep", "^seating")[1].splitlines()[:-1]
+        calls = [json.loads(line, object_hook=with_bytes) for line in lines]
+        assert calls[0]["command"] == ["seating.assign@1", 1, None, "None"]
+        assert calls[3]["command"] == ["seating.assign@1", "4", '{"name": "eve"}', '["aisle"]']
+
+        for seat in acknowledged:
+            client[Seating].assign(seat, None, None)
+        for call in calls:
+            if call.get("python"):
+                client[Seating].assign(*call["command"][1:])
+            else:
+                plain.execute_command(*call["command"])
+        assert client[Seating].show() == acknowledged

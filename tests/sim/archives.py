@@ -74,7 +74,7 @@ class Archive:
     def _list(self, folder: str, last: int) -> None:
         lines: list[str] = []
         log.run([folder, "--json"], lines.append, io.StringIO())
-        listed = Counter(tuple(json.loads(line)["command"][:3]) for line in lines if line)
+        listed = Counter(tuple(map(str, json.loads(line)["command"][:3])) for line in lines if line)
         calls = (
             inner_command(words) if words[0] == ONCE else words
             for words in self.simulation.checks.effects

@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from pyraft_fast._calling.snapshots import read_stores
+from pyraft_fast._commands.pins import TEXT, is_typed
 from pyraft_fast._commands.state.agreement import MACHINES, unpinned
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
@@ -25,7 +26,18 @@ from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import StorageError
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.codecs import GIVEN
-from pyraft_fast.machines._values.conversions.words import PREPARED
+from pyraft_fast.machines._values.conversions.words import PREPARED, VERBATIM
+
+
+class Json(str):
+    """The JSON of a list or a record that its caller has sent as `data`, and not as text."""
+
+    data: Any
+
+    def __new__(cls, data: Any) -> Json:
+        made = super().__new__(cls, plain.to_json(data))
+        made.data = data
+        return made
 
 
 class Arguments:
@@ -62,13 +74,16 @@ class Arguments:
         name = unpinned(str(words[0]).lower())  # without a version such as "@2"
         if "." not in name:  # a call is named like "desk.login"
             return words
+        is_from_python = is_typed(str(words[0]))
         return [
-            REDACTED if f"{name} {at}" in self._secrets else self._word(word)
-            for at, word in enumerate(words)
+            REDACTED if f"{name} {at}" in self._secrets else self._word(word, is_from_python)
+            for at, word in enumerate([str(words[0]).removesuffix(TEXT), *words[1:]])
         ]
 
-    def _word(self, word: Any) -> Any:
+    def _word(self, word: Any, is_from_python: bool) -> Any:
         """Return one argument as it is shown. If it cannot be decoded, it stays as it is."""
+        if is_from_python and isinstance(word, str):
+            word = word.removeprefix(VERBATIM)
         with suppress(ValueError, TypeError, RecursionError, msgspec.DecodeError):
             data = word
             if isinstance(word, bytes) and word.startswith(PREPARED):
@@ -78,7 +93,8 @@ class Arguments:
                 if self._hidden(data) == data:
                     return word
             if isinstance(data, dict | list | tuple):
-                return plain.to_json(self._hidden(data))
+                is_data = data is word or (is_from_python and not isinstance(word, str))
+                return (Json if is_data else plain.to_json)(self._hidden(data))
             return data
         return word
 

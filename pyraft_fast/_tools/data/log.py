@@ -17,7 +17,10 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TextIO
 
+import msgspec
+
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
+from pyraft_fast._commands.pins import is_typed
 from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES
 from pyraft_fast._commands.state.computed import COMPUTED, PART
 from pyraft_fast._commands.state.watches import EXEC
@@ -29,7 +32,7 @@ from pyraft_fast._server.clients.redaction import quoted, without_secrets
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory
-from pyraft_fast._tools.data.arguments import Arguments
+from pyraft_fast._tools.data.arguments import Arguments, Json
 from pyraft_fast._tools.data.effective import effective_entries
 
 WORDS_SHOWN: Final = 32
@@ -43,6 +46,10 @@ entries. The node may be running. Users' passwords and the secrets of models are
 EPILOG: Final = """\
   pyraft-fast log n1 --grep flushall
   pyraft-fast restore n1 --before-index 208 --dir new
+
+With --json, arguments keep their types. To repeat a write, send its "command" with a Redis client.
+If it has "python": true, call the method with those arguments, since redis-cli sends only text.
+Bytes among them appear as {"base64": "..."}.
 
 exit status: 0 the whole log was read; 1 it has a gap or a damaged file, or an archive lacks a
 snapshot that a restore needs; 2 invalid flags.
@@ -58,9 +65,15 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     for entry in effective_entries(history, args.since):
         for logged_target, logged in decode_record(entry.record):
             for target, words in _unwrapped(logged_target, logged):
-                texts = _texts(target, words, arguments)
-                if args.grep is None or args.grep.search(" ".join(texts)):
-                    put_out((_as_json if args.json else _as_text)(entry, target, texts) + "\n")
+                shown = words if target == SYSTEM_TARGET else arguments.shown(words)
+                texts = _texts(target, shown)
+                if args.grep is not None and not args.grep.search(" ".join(texts)):
+                    continue
+                if args.json:
+                    command = _with_types(target, shown, texts)
+                    put_out(_as_json(entry, target, command, is_typed(str(words[0]))) + "\n")
+                else:
+                    put_out(_as_text(entry, target, texts) + "\n")
     put_out("")
 
     found = [*history.warnings, history.read_error]
@@ -93,18 +106,43 @@ def _unwrapped(target: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
         yield target, words
 
 
-def _texts(target: int, words: list[Any], arguments: Arguments) -> list[str]:
+def _texts(target: int, words: list[Any]) -> list[str]:
     """A command's words as text, without passwords and their hashes."""
     if target == SYSTEM_TARGET:  # the further arguments are internal, and may hold users
         # A system command's name may contain spaces. We show it and the first argument, if text.
         subject = [word for word in words[1:2] if isinstance(word, str)]
         return ["agree"] if words[0] in AGREEMENT_ENTRIES else [*words[0].split(), *subject]
-    texts = without_secrets([_decoded(word) for word in arguments.shown(words)])
+    texts = without_secrets([_decoded(word) for word in words])
     if texts[0].startswith("zookeeper.open"):  # a new session, with the hash of its password
         return [*texts[:2], REDACTED]
     if texts[0].startswith("zookeeper."):
         return [ZOOKEEPER_HASH.sub(REDACTED, text) for text in texts]
     return texts
+
+
+def _with_types(target: int, words: list[Any], texts: list[str]) -> list[Any]:
+    """A command for --json. What is internal or has a secret hidden in `texts` stays text."""
+    if target == SYSTEM_TARGET or texts[0].startswith("zookeeper."):
+        return texts
+    if not is_typed(str(words[0])):  # to other commands, bytes and text are the same
+        words = [*map(_decoded, words)]
+    pairs = zip(words, texts, strict=True)
+    return [_with_type(word, text) if text == str(_decoded(word)) else text for word, text in pairs]
+
+
+def _with_type(word: Any, text: str) -> Any:
+    """None, a number, a list or a record as such, or `text` if JSON has no such value."""
+    try:
+        data = word.data if isinstance(word, Json) else word
+        return json.loads(json.dumps(data, allow_nan=False, default=_as_builtin))
+    except (TypeError, ValueError, RecursionError):
+        return text
+
+
+def _as_builtin(value: object) -> Any:
+    """Bytes must not pass for a string, which a machine would read as text or as base64."""
+    builtin = msgspec.to_builtins(value)
+    return {"base64": builtin} if isinstance(value, bytes) else builtin
 
 
 def _decoded(word: Any) -> Any:
@@ -134,13 +172,14 @@ def _as_text(entry: timeline.TimedEntry, target: int, texts: list[str]) -> str:
     return f"{entry.head.index}  {timeline.shown_time(entry.wall_ms)}  {' '.join(shown)}"
 
 
-def _as_json(entry: timeline.TimedEntry, target: int, texts: list[str]) -> str:
+def _as_json(entry: timeline.TimedEntry, target: int, command: list[Any], is_python: bool) -> str:
     fields = {"index": entry.head.index, "time": timeline.shown_time(entry.wall_ms)}
     where = {"database": database_of(target)} if target <= 0 else {"worker": target}
     return json.dumps(
         fields
         | ({"system": True} if target == SYSTEM_TARGET else where)
-        | {"command": texts, "committed": entry.is_committed}
+        | {"command": command, "committed": entry.is_committed}
+        | ({"python": True} if is_python else {})
     )
 
 
