@@ -30,6 +30,7 @@ from pyraft_fast._commands.targets import NOWHERE, database_of
 from pyraft_fast._commands.words import Reply, integer
 from pyraft_fast._config.address import address_of
 from pyraft_fast._server.clients import (
+    debugger,
     monitor,
     rdb_export,
     replicas,
@@ -209,6 +210,7 @@ def reset(connection: Connection, words: Words) -> Status:
     connection.wants_details = False
     connection.info.is_evictable = True
     transactions.discard(connection)
+    debugger.end(connection)
     connection.front.monitors.pop(connection, None)
     _read_at(connection, connection.front.read_queue.default)
     connection.enter(0)

@@ -24,7 +24,7 @@ from pyraft_fast._commands.state.rules import TEXT_PINS
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
-from pyraft_fast._server.clients import monitor, subscriptions, transactions
+from pyraft_fast._server.clients import debugger, monitor, subscriptions, transactions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.connection_state import GATE, NOTHING, WaitReason
 from pyraft_fast._server.clients.long_reads import in_steps
@@ -250,8 +250,11 @@ class Dispatcher:
             return NOTHING
 
         command = self._find(words[0])
-        if (command is None or command.has_subcommands) and self._respell(words):
-            command = self._find(words[0])
+        if command is None or command.has_subcommands:
+            if self._respell(words):
+                command = self._find(words[0])
+            elif command is not None and debugger.answer(client, command, words):
+                return NOTHING
         if command is not None and (command.is_machine or command.whole.find_inner is not None):
             self._mark_as_text(command, words)
         # Even the gate may run the program's code. For a read, the reader sees to this.
