@@ -410,8 +410,20 @@ def do_object(context: Context, words: Words) -> Reply:
     if not context.store.has(words[2]):
         return None
     changes = context.store.changes
+    admits_unknown = context.store.allows(rules.UNKNOWN_IDLE_TIMES)
+    if name in ("IDLETIME", "FREQ") and changes.lacks_limit and admits_unknown:
+        raise CommandError(
+            "the use of keys is tracked only if maxmemory is set too. Send CONFIG SET maxmemory "
+            "1000gb, or any other limit, and ask again later"
+        )
     if name == "IDLETIME":
-        return changes.idle_seconds(words[2], context.store.number)
+        seconds = changes.idle_seconds(words[2], context.store.number)
+        if seconds is not None or not admits_unknown:
+            return seconds or 0
+        raise CommandError(
+            "idle time is tracked only under an LRU policy. Send CONFIG SET maxmemory-policy "
+            "volatile-lru, which also lets a node that reaches maxmemory evict keys that have a TTL"
+        )
     if name == "FREQ":
         count = changes.count_uses(words[2], context.store.number)
         if count is not None:

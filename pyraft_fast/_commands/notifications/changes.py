@@ -51,6 +51,7 @@ class KeyObservers:
         self.evicted = 0  # keys evicted since this node started
         self._uses: Uses | None = None  # access statistics for eviction
         self.tracks_uses = False
+        self.lacks_limit = False  # uses would be tracked if maxmemory were set
         channels.on_events = self.switched
         self._is_noting = False
 
@@ -77,6 +78,10 @@ class KeyObservers:
         self.tracks_uses = uses is not None
         self.on_switch()
 
+    def note_missing_limit(self, is_missing: bool) -> None:
+        """Record whether there is an LRU or LFU policy without maxmemory, for OBJECT's error."""
+        self.lacks_limit = is_missing
+
     def forget_uses(self, key: Key, database: int | str) -> None:
         """Drop the access statistics of a key that was evicted."""
         if self._uses is not None:
@@ -87,11 +92,11 @@ class KeyObservers:
         uses = self._uses
         return uses.worth(key, database) if uses is not None and uses.counts else None
 
-    def idle_seconds(self, key: Key, database: int | str) -> int:
-        """Seconds since a key was last used, or 0 without an LRU policy."""
+    def idle_seconds(self, key: Key, database: int | str) -> int | None:
+        """Seconds since a key was last used, or None without an LRU policy."""
         uses = self._uses
         if uses is None or uses.counts:
-            return 0
+            return None
         return int(
             (uses.now - max(uses.worth(key, database), uses.began)) / TICKS_PER_SECOND["lru"]
         )

@@ -207,6 +207,7 @@ SCRIPT_ALLOWANCES: Final = 11
 # or too long a number is still undone if possible, but otherwise no longer makes snapshots fail.
 JSON_VALUES: Final = 11
 COPIED_FIELD_DEADLINES: Final = 11  # a hash that the node has to copy keeps its fields' deadlines
+UNKNOWN_IDLE_TIMES: Final = 11  # OBJECT fails with the remedy if the use of keys is not tracked
 HELD_SORT_TARGETS: Final = 11  # SORT ... STORE changes a list in place if the handler holds it
 TYPED_RESULTS: Final = 11  # a typed handler's {"quit": 1} is a map, and closes no connection
 KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as "7"

@@ -199,8 +199,10 @@ class Memory:
         return self._settings.eviction != NO_EVICTION and self._settings.memory_bytes_max > 0
 
     def _track_uses(self) -> None:
-        """Track key accesses for as long as the policy needs them."""
+        """Track key accesses for as long as the policy needs them. That costs over 10 % of GETs."""
         how = Policy.of(self._settings.eviction).how if self._evicts else ""
+        has_policy = self._settings.eviction.endswith(tuple(TICKS_PER_SECOND))
+        self._host.store.changes.note_missing_limit(has_policy and not self._evicts)
         uses = None
         if how in TICKS_PER_SECOND:
             now = int(self._system.monotonic() * TICKS_PER_SECOND[how]) + 1

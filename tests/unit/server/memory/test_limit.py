@@ -274,3 +274,22 @@ def test_other_databases_work_while_uses_are_noted(node: FakeNode, usage: Usage)
         client.ask("SELECT 0", "CONFIG SET maxmemory-policy allkeys-lru")
         assert client.ask("SET a 1", "GET a", "OBJECT IDLETIME a") == ["OK", "1", 0]
         assert client.ask("OBJECT FREQ a").startswith("-ERR An LFU maxmemory policy is not")
+
+
+@pytest.mark.parametrize(
+    ("policy", "question", "steps", "answer"),
+    [
+        ("noeviction", "IDLETIME", 2, 0),
+        ("allkeys-lru", "IDLETIME", 1, 0),
+        ("allkeys-lfu", "FREQ", 1, 5),
+    ],
+)
+def test_untracked_uses_are_refused_with_the_remedy(
+    node: FakeNode, policy: str, question: str, steps: int, answer: int
+) -> None:
+    with node.client() as client:
+        client.ask(f"CONFIG SET maxmemory-policy {policy}", "SET a 1")
+        for _ in range(steps):
+            advice = client.ask(f"OBJECT {question} a").partition("Send ")[2].partition(",")[0]
+            assert client.ask(advice) == "OK"
+        assert client.ask("SET b 1", f"OBJECT {question} b") == ["OK", answer]
