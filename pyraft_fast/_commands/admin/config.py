@@ -15,7 +15,7 @@ from pyraft_fast._commands.admin.parameters import (
     ConfigParameter,
     read_script_steps,
 )
-from pyraft_fast._commands.admin.shared_settings import SHARED
+from pyraft_fast._commands.admin.shared_settings import SENTINEL_CLIENTS, SHARED, has_sentinel_clients
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
@@ -85,6 +85,7 @@ def do_config(node: AdminHost, words: Words) -> Reply | Future:
 def _get(node: AdminHost, patterns: Words) -> Map:
     shown = show_settings(node.settings, node.command_gate.router is not None)
     shown[BASE_STEPS] = str(base_steps(node.store.databases) or SCRIPT_STEPS_MAX)
+    shown[SENTINEL_CLIENTS] = "yes" if has_sentinel_clients(node.store) else "no"
     found: dict[str, str] = {}
     for pattern in map(str, patterns):
         if pattern.lower() in shown:
@@ -106,11 +107,15 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
     shared = {OWN[name]: text for name, text in wanted.items() if OWN.get(name) in SHARED}
     if BASE_STEPS in wanted:
         shared[BASE_STEPS] = _read_base_steps(node, wanted.pop(BASE_STEPS))
+    if SENTINEL_CLIENTS in wanted:
+        shared[SENTINEL_CLIENTS] = wanted.pop(SENTINEL_CLIENTS).lower()
+        if shared[SENTINEL_CLIENTS] not in ("yes", "no"):
+            raise _refusal(SENTINEL_CLIENTS, "argument must be 'yes' or 'no'")
     _read_changes(node.settings, wanted)  # so that nothing invalid gets into the log
     sharing = node.store.changes.share(shared) if shared and node.store.changes.share else None
     if sharing is None:
-        if BASE_STEPS in shared:
-            raise _refusal(BASE_STEPS, "send it to a node that takes writes")
+        if only_shared := shared.keys() - SHARED:
+            raise _refusal(min(only_shared), "send it to a node that takes writes")
         change_settings(node.settings, wanted)
         return True
 

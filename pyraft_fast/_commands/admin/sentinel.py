@@ -15,6 +15,7 @@ from typing import Any, Final
 from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import DOWN_MS, NodeInfo, is_down, split_addr
+from pyraft_fast._commands.admin.shared_settings import SENTINEL_CLIENTS, has_sentinel_clients
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
 from pyraft_fast._commands.words import Words, arity_error, integer, option
 from pyraft_fast.errors import CommandError, NoQuorum, RaftException
@@ -210,6 +211,7 @@ SUBCOMMANDS: Final = (
     sub("SENTINELS name", "Describes the other nodes.", _sentinels),
     sub("SLAVES name", "Describes the followers.", _replicas),
 )  # fmt: skip
+LOOKUPS: Final = ("GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS")  # how clients find the leader
 # The remaining subcommands manage settings that we keep elsewhere or do not have.
 ELSEWHERE: Final = (
     "CONFIG", "DEBUG", "FLUSHCONFIG", "INFO-CACHE", "MONITOR", "REMOVE", "RESET", "SET",
@@ -236,6 +238,9 @@ def do_sentinel(node: AdminHost, words: Words) -> Future:
             "RAFT HELP and CONFIG"
         )
     function = COMMANDS["sentinel"].subcommand_in(words).function
+    share = node.store.changes.share
+    if name in LOOKUPS and share is not None and not has_sentinel_clients(node.store):
+        share({SENTINEL_CLIENTS: "yes"})  # if this fails, the next lookup tries again
     answer = Future(words)
 
     def on_done(asked: Future) -> None:

@@ -16,6 +16,14 @@ from pyraft_fast._config.settings import SETTINGS
 SHARED: Final = frozenset({"notify_events"})  # fields of `Settings`
 STORE: Final = SHARED_SETTINGS
 SHARE: Final = "config set"  # the name of the entry
+# A key in the store, and the name for CONFIG; see `_server.clients.sentinel_events`.
+SENTINEL_CLIENTS: Final = "sentinel-clients"
+
+
+def has_sentinel_clients(store: Store) -> bool:
+    """Whether a client has asked any node of the cluster for Sentinel's master."""
+    databases = store.databases
+    return STORE in databases and databases.enter(STORE).find(SENTINEL_CLIENTS) == "yes"
 
 
 def do_share(node: AdminHost, words: Words) -> bool:

@@ -164,6 +164,15 @@ class Channels:
                 count += len(listeners)
         return count
 
+    def announce(self, channel: str, text: str, is_wanted: Callable[[str], bool]) -> None:
+        """Deliver a message of this node's own, by name and to the patterns that want it."""
+        if (named := self.of[NAMED].get(channel)) is not None:
+            self.broadcaster.broadcast(named, PubSubMessage("message", channel, text))
+        for pattern, listeners in self.of[PATTERN].items():
+            if is_wanted(pattern) and fits(pattern, channel):
+                message = PubSubMessage("pmessage", pattern, channel, text)
+                self.broadcaster.broadcast(listeners, message)
+
     def publish_sharded(self, channel: str, text: object) -> int:
         """Like `publish`, for sharded channels, which have no patterns."""
         if self.held:

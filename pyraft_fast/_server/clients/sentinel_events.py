@@ -6,11 +6,17 @@ sentinel, and presents the leader as the master and the other members as its rep
 A new leader is announced after 1 to 2 s. Until then, clients that lost the old leader are still
 searching, and ioredis gives up for good if the message arrives meanwhile. The delay does no harm,
 because every node accepts commands.
+
+A Redis server never sends these events, so an application that listens with `PSUBSCRIBE *` may fail
+on them. But Lettuce awaits them with that same command. It sends nothing else on that connection,
+and asks only one of the nodes for the master. So such a pattern gets the events once a client has
+asked any node for the master, which the cluster remembers as the setting `sentinel-clients`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.admin.cluster import node_id
@@ -20,6 +26,7 @@ from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.link.members import MemberInfo
 
 SWITCH: Final = "+switch-master"
+NAMING: Final = re.compile(r"[a-z+]")  # a pattern with one of these, such as `+s*`, means events
 
 
 def _host_and_port(addr: str) -> str:
@@ -30,8 +37,11 @@ def _host_and_port(addr: str) -> str:
 class SentinelEvents:
     """Remembers what has been announced, and publishes the changes. They bypass the log."""
 
-    def __init__(self, channels: Channels, nid: str, name: str) -> None:
+    def __init__(
+        self, channels: Channels, nid: str, name: str, has_clients: Callable[[], bool]
+    ) -> None:
         self._channels = channels
+        self._has_clients = has_clients  # whether Sentinel clients use this cluster
         self._nid = nid
         self._name = name  # the master's name, by which Sentinel clients ask for this cluster
         self._leader = ""  # address of the last known leader
@@ -90,4 +100,7 @@ class SentinelEvents:
         return f"{shown} @ {self._name} {_host_and_port(self._leader)}"
 
     def _publish(self, channel: str, text: str) -> None:
-        self._channels.publish(channel, text)
+        self._channels.announce(channel, text, self._is_wanted)
+
+    def _is_wanted(self, pattern: str) -> bool:
+        return NAMING.search(pattern) is not None or self._has_clients()

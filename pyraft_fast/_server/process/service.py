@@ -176,7 +176,10 @@ class NodeService:
         store.channels.broadcaster = Fanout(front, shard.applier)
         tracking = TrackingTable(front, shard.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
-        self.sentinel_events = SentinelEvents(store.channels, host.nid, settings.sentinel_name)
+        has_clients = partial(shared_settings.has_sentinel_clients, store)
+        self.sentinel_events = SentinelEvents(
+            store.channels, host.nid, settings.sentinel_name, has_clients
+        )
 
         self._is_removed = False
         self._outage = Outage(host, settings, send_away=self._send_away)

@@ -125,3 +125,27 @@ def test_sentinel_clients_hear_of_a_new_leader(cluster: Cluster) -> None:
     assert texts(listener) == [f"mymaster {old.host_ip} {old.port} {new.host_ip} {new.port}"]
     found = cluster.client(node).call("sentinel", "get-master-addr-by-name", "mymaster")
     assert found == [new.host_ip, str(new.port)]
+
+
+def test_a_wildcard_gets_sentinels_events_only_in_a_cluster_with_such_clients(
+    cluster: Cluster,
+) -> None:
+    """Lettuce asks one node for the master, and listens to all others with `PSUBSCRIBE *`."""
+    node = cluster.follower()
+    named = subscriber(cluster, node, "psubscribe", "+switch*")
+    wildcard = subscriber(cluster, node, "psubscribe", "*")
+
+    def wildcard_hears_a_handover() -> bool:
+        named.messages.clear()
+        wildcard.messages.clear()
+        cluster.client(cluster.leader()).call("sentinel", "failover", "mymaster")
+        cluster.run_until(lambda: named.messages)
+        cluster.run(0.1)
+        return bool(wildcard.messages)
+
+    assert not wildcard_hears_a_handover()
+    other = cluster.client(next(each for each in cluster.nodes if each is not node))
+    other.call("sentinel", "get-master-addr-by-name", "mymaster")
+    assert wildcard_hears_a_handover()
+    other.call("config", "set", "sentinel-clients", "no")
+    assert not wildcard_hears_a_handover()

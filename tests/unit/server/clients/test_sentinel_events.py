@@ -35,7 +35,7 @@ def seconds(node: SentinelEvents, count: int) -> None:
 def test_a_node_publishes_the_events_that_sentinel_clients_wait_for() -> None:
     channels, ear = Channels(), Ear()
     channels.join(ear, PATTERN, "*")
-    node = SentinelEvents(channels, "1", "mymaster")
+    node = SentinelEvents(channels, "1", "mymaster", has_clients=lambda: True)
     node.update_members([ONE, TWO])
     node.role_changed(follows(TWO, 1))
     seconds(node, 2)
