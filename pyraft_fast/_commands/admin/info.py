@@ -10,6 +10,7 @@ are:
 - Memory, under INFO's own names: used_memory and its variants, mem_fragmentation_ratio and _bytes,
   maxmemory, maxmemory_policy, evicted_keys, expired_keys.
 - Modes: loading and password (bool), fsync and reads (str).
+- start_seconds (epoch), is_disk_full, and leaderless_seconds (-1 if it has never known a leader).
 - unready: why the node is not ready, or "". Other members have `ready` once they have reported.
 - Snapshots: last_save_seconds (epoch), last_save_duration_seconds, saving, last_save_ok, forks,
   last_fork_us, snapshot_index, log_commands (since the last snapshot), transfers (their progress).
@@ -43,6 +44,7 @@ from __future__ import annotations
 
 import os
 import platform
+import random
 import resource
 import sys
 import time
@@ -52,6 +54,7 @@ from typing import Any, Final
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words, arity_error, subcommand_error
 from pyraft_fast._output.statistics import (
     CommandCounts,
@@ -114,6 +117,7 @@ _RAFT_LINES: Final = {
 REDIS_VERSION: Final = "7.4.0"  # clients decide by it which commands they send
 SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
+TTL_SAMPLES: Final = 64
 NodeInfo = Mapping[str, Any]
 Fields = Sequence[tuple[str, object]]  # the names and values of a section
 
@@ -250,6 +254,11 @@ def _memory(node: AdminHost, info: NodeInfo) -> Fields:
     ]
 
 
+def last_save_seconds(info: NodeInfo) -> int:
+    """The Unix time of the last snapshot. As in Redis, the start counts as one."""
+    return int(info.get("last_save_seconds", 0) or info.get("start_seconds", 0))
+
+
 def _persistence(node: AdminHost, info: NodeInfo) -> Fields:
     saving = int(bool(info.get("saving", False)))
     status = "ok" if info.get("last_save_ok", True) else "err"
@@ -258,7 +267,7 @@ def _persistence(node: AdminHost, info: NodeInfo) -> Fields:
         ("loading", int(bool(info.get("loading", False)))),
         ("rdb_changes_since_last_save", info.get("log_commands", 0)),
         ("rdb_bgsave_in_progress", saving),
-        ("rdb_last_save_time", info.get("last_save_seconds", 0)),
+        ("rdb_last_save_time", last_save_seconds(info)),
         ("rdb_last_bgsave_status", status),
         ("rdb_last_bgsave_time_sec", seconds),
         ("rdb_saves", info.get("forks", 0)),
@@ -267,7 +276,7 @@ def _persistence(node: AdminHost, info: NodeInfo) -> Fields:
         ("aof_last_rewrite_time_sec", seconds),
         ("aof_last_bgrewrite_status", status),
         ("aof_rewrite_scheduled", 0),
-        ("aof_last_write_status", "ok"),
+        ("aof_last_write_status", "err" if info.get("is_disk_full") else "ok"),
         ("fsync", info.get("fsync", "always")),
         ("snapshot_index", info.get("snapshot_index", 0)),
     ]
@@ -404,8 +413,10 @@ def _replication(node: AdminHost, info: NodeInfo) -> Fields:
 
 
 def _last_contact(info: NodeInfo) -> list[tuple[str, int]]:
-    """Report the time since the leader's last message, if there was one."""
+    """Report the time since the leader's last message, or for how long there has been no leader."""
     leader = info.get("leader_nid")
+    if not leader:
+        return [("master_link_down_since_seconds", info.get("leaderless_seconds", -1))]
     members = info.get("members", [])
     silent = [member.get("contact_ms", -1) for member in members if member["nid"] == leader]
     return [("master_last_io_seconds_ago", ms // 1000) for ms in silent if ms >= 0]
@@ -448,8 +459,17 @@ def _keyspace(node: AdminHost, info: NodeInfo) -> Fields:
         count = store.live_count()
         expires = len(store.deadlines)
         if count:
-            lines.append((f"db{store.number}", f"keys={count},expires={expires},avg_ttl=0"))
+            shown = f"keys={count},expires={expires},avg_ttl={_average_ttl_ms(store)}"
+            lines.append((f"db{store.number}", shown))
     return lines
+
+
+def _average_ttl_ms(store: Store) -> int:
+    """Estimate it from a sample, as Redis does. The fixed seed keeps a graph of it steady."""
+    keys = store.deadlines.sample(TTL_SAMPLES, random.Random(0).random)
+    deadlines = [deadline for key in keys if (deadline := store.deadlines.peek(key)) is not None]
+    left_ms = [ms for ms in map(store.left_ms, deadlines) if ms > 0]
+    return sum(left_ms) // max(len(left_ms), 1)
 
 
 def _cluster(node: AdminHost, info: NodeInfo) -> Fields:

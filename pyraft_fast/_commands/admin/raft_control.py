@@ -17,11 +17,11 @@ future, which serving awaits. These methods of the node do the work:
 from __future__ import annotations
 
 import json
-import time
 from typing import Any, Final
 
 from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX
 from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.admin.info import last_save_seconds
 from pyraft_fast._commands.admin.shutdown import shut_down_safely, siblings_of
 from pyraft_fast._commands.raft_spellings import WITH_DOT
 from pyraft_fast._commands.spec import (
@@ -279,8 +279,7 @@ def do_entries(node: AdminHost, words: Words) -> object:
     inline=True,
 )
 def do_lastsave(node: AdminHost, words: Words) -> int:
-    info = node.info_fields()
-    return int(info.get("last_save_seconds", 0) or time.time() - info.get("uptime_seconds", 0))
+    return last_save_seconds(node.info_fields())
 
 
 @COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.", acl=ADMIN, leaderless=True)

@@ -137,6 +137,7 @@ def _replicas(node: AdminHost, info: NodeInfo, words: Words) -> list[Map]:
     _check_name(node, words)
     leader = _leader(info) or {"nid": "", "addr": ""}
     host, port = split_addr(leader["addr"])
+    leaderless_ms = 1000 * max(0, info.get("leaderless_seconds", 0))
     found = []
     for member in _others(info, leader["nid"]):
         shown = _instance(info, member, member["addr"], "slave")
@@ -147,7 +148,7 @@ def _replicas(node: AdminHost, info: NodeInfo, words: Words) -> list[Map]:
             "info-refresh": "0",
             "role-reported": "slave",
             "role-reported-time": "0",
-            "master-link-down-time": "0",
+            "master-link-down-time": str(0 if leader["nid"] else leaderless_ms),
             "master-link-status": "ok" if leader["nid"] else "err",
             "master-host": host or "?",
             "master-port": str(port),

@@ -65,6 +65,12 @@ def _role(service: NodeService) -> RoleStatus:
     return role
 
 
+def _leaderless_seconds(service: NodeService) -> int:
+    """Return the time since this node last knew a leader, or -1 if it never has."""
+    known_at = service.leader_known_at
+    return -1 if known_at is None else int(service.system.monotonic() - known_at)
+
+
 def _displayed_role(role: str, nid: str, members: list[MemberInfo]) -> str:
     """Return the role to display: a learner that is never promoted is an observer."""
     if role == "learner" and any(m.nid == nid and m.role == "observer" for m in members):
@@ -121,6 +127,7 @@ def _snapshots(service: NodeService) -> dict[str, object]:
         "transfers": "; ".join(filter(None, transfers)),
         "saving": writer.busy,
         "last_save_seconds": service.saving.seconds,
+        "start_seconds": service.born_seconds,
         "last_save_ok": not writer.last_error,
         # As in Redis, -1 means that there has been no snapshot yet.
         "last_save_duration_seconds": round(writer.last_seconds) if writer.forks else -1,
@@ -196,6 +203,8 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         commit_index=max(shard.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         serving=role.serving,
+        leaderless_seconds=_leaderless_seconds(service),
+        is_disk_full=bool(status.get("is_disk_full")),
         writes_refused=_writes_refused(service),
         voters=[member.nid for member in members if member.role == "voter"],
         learners=[member.nid for member in members if member.role != "voter"],

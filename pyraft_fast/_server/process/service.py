@@ -185,6 +185,8 @@ class NodeService:
         self._outage = Outage(host, settings, send_away=self._send_away)
         self.status: dict[str, Any] = {}  # the last one from consensus
         self.born = system.monotonic()
+        self.born_seconds = system.wall_ms() // 1000  # as a Unix time
+        self.leader_known_at: float | None = None  # when we last knew a leader
         self.stopped = Future(("stop",))
         self.is_cluster_stopping = False  # if so, the stop waits for the others' last writes
         self.writes_last_snapshot = False  # the stop waits for it, however long it takes
@@ -304,7 +306,12 @@ class NodeService:
         self.sentinel_events.role_changed(self.shard.role)
         self.timers.lead(self.shard.role.role == "leader" and self.shard.role.serving)
         self.readiness.changed()
+        self._note_leader()
         self._check_outage()
+
+    def _note_leader(self) -> None:
+        if self.shard.role.leader_nid:
+            self.leader_known_at = self.system.monotonic()
 
     def _check_outage(self) -> None:
         """Have `Outage` time a lack of a leader. It warns first, and later calls `_send_away`."""
@@ -461,6 +468,7 @@ class NodeService:
 
     def _status_received(self, status: dict[str, Any]) -> None:
         self.status = status
+        self._note_leader()
         self.readiness.second_passed(status)
         self.shard.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
         self.sentinel_events.update_members(self.shard.applier.members.members)

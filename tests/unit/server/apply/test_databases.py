@@ -223,8 +223,9 @@ def test_info_shows_each_database(tmp_path: Path) -> None:
     with running(tmp_path) as node, talkers(node.engine.port, 1) as (client,):
         for line in ("SET a 1", "SELECT 5", "SET a 1 EX 100", "SET b 1"):
             client.ask(line)
-        shown = client.ask("INFO keyspace").splitlines()
-        assert shown[1:] == ["db0:keys=1,expires=0,avg_ttl=0", "db5:keys=2,expires=1,avg_ttl=0"]
+        _, first, second = client.ask("INFO keyspace").splitlines()
+        assert first == "db0:keys=1,expires=0,avg_ttl=0"
+        assert 50_000 < int(second.removeprefix("db5:keys=2,expires=1,avg_ttl=")) < 101_000
 
 
 def test_the_leader_decides_the_number_of_databases(tmp_path: Path) -> None:
