@@ -323,6 +323,7 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
         settings.cluster_secret = secret
     directives.check_folder(file, settings)
     directives.warn_of_redis_data(file, settings)
+    args.raft_redis_files = file.redis_files()
     return settings, file.warnings
 
 
@@ -500,6 +501,7 @@ def node_of(
     )
     node.args = args
     node.settings.config_file = os.path.abspath(args.raft_config) if args.raft_config else ""
+    node.settings.redis_files = getattr(args, "raft_redis_files", {})
     if args.load:
         node.load(args.load)
         if node.settings.load and _is_own_snapshot(args.load, node.settings):

@@ -782,6 +782,8 @@ class Settings:
     # Internal
     load: str = field(default="", init=False)  # the backup that a new cluster starts from
     config_file: str = field(default="", init=False)  # the file that the settings came from
+    # That file's directives that name Redis' data files, such as `dbfilename`.
+    redis_files: dict[str, str] = field(default_factory=dict, init=False)
     alone_in_list: bool = field(default=False, init=False)  # -e listed only this node
     # Values from CONFIG SET for parameters that only Redis has (`_commands.admin.parameters`).
     hints: dict[str, str] = field(default_factory=dict, init=False)

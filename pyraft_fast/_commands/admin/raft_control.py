@@ -22,6 +22,7 @@ from typing import Any, Final
 from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import last_save_seconds
+from pyraft_fast._commands.admin.redis_files import AOF_FILES, RDB_FILES, check_stale
 from pyraft_fast._commands.admin.shutdown import shut_down_safely, siblings_of
 from pyraft_fast._commands.raft_spellings import WITH_DOT
 from pyraft_fast._commands.spec import (
@@ -114,6 +115,8 @@ def do_checkpoint(node: AdminHost, words: Words) -> Future:
         raise CommandError(
             "a client cannot name the snapshot's file; CHECKPOINT takes no arguments"
         )
+    if option(words[0]) == "SAVE":
+        check_stale(node, "SAVE", RDB_FILES)
     return node.request_snapshot()
 
 
@@ -128,6 +131,7 @@ def do_checkpoint(node: AdminHost, words: Words) -> Future:
 def do_bgsave(node: AdminHost, words: Words) -> Status:
     if len(words) > 1 and option(words[1]) != "SCHEDULE":
         raise CommandError("syntax error")
+    check_stale(node, "BGSAVE", RDB_FILES)
     node.request_snapshot()
     return Status("Background saving started")
 
@@ -140,6 +144,7 @@ def do_bgsave(node: AdminHost, words: Words) -> Status:
     complexity=ALL_KEYS,
 )
 def do_bgrewriteaof(node: AdminHost, words: Words) -> Status:
+    check_stale(node, "BGREWRITEAOF", AOF_FILES)
     node.request_snapshot()
     return Status("Background append only file rewriting started")
 

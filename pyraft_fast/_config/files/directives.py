@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.acl.configured import has_user_lines
 from pyraft_fast._commands.admin import log_level
+from pyraft_fast._commands.admin.redis_files import AOF_FILES, RDB_FILES
 from pyraft_fast._config.address import (
     ANYWHERE,
     OPTIONAL,
@@ -57,6 +58,7 @@ RESTRICTIONS: Final = ("user", "rename-command", "acl-pubsub-default")
 PROTECTIVE: Final = re.compile("acl|allow|auth|bind|deny|disable|pass|protect|secret|ssl|tls|user")
 # Two ways to give one thing. A flag for either overrides both directives.
 PAIRS: Final = (("password", "password_file"), ("tls_key_file_pass", "tls_key_pass_file"))
+REDIS_FILES: Final = AOF_FILES | RDB_FILES  # in the order in which Redis looks for its data
 CHANNELS: Final = ("allchannels", "resetchannels")
 STANDARD_OUTPUT: Final = ("", "stdout", "/dev/stdout", "/dev/stderr")
 TYPO_LIKENESS_MIN: Final = 0.87  # `cluster-secret-fil` is a typo, `cluster-config-file` is not
@@ -77,6 +79,10 @@ class Configuration:
         """The last value of a directive that only Redis has, or "" if the file lacks it."""
         found = (" ".join(other.words) for other in reversed(self.others) if other.name == name)
         return next(found, "")
+
+    def redis_files(self) -> dict[str, str]:
+        """The names that the file gives to Redis' data files, by directive."""
+        return {name: self.other(name) for name in REDIS_FILES if self.other(name)}
 
 
 def read_configuration(
@@ -378,14 +384,9 @@ def _nids_in(folder: str) -> list[str]:
 
 def warn_of_redis_data(found: Configuration, settings: Settings) -> None:
     """Warn if a new node starts in a folder from which Redis would have loaded data."""
-    defaults = {
-        "appenddirname": "appendonlydir",
-        "appendfilename": "appendonly.aof",
-        "dbfilename": "dump.rdb",
-    }
     theirs = [
         os.path.join(settings.folder, found.other(name) or default)
-        for name, default in defaults.items()
+        for name, default in REDIS_FILES.items()
     ]
     if not _nids_in(settings.folder) and (path := next(filter(os.path.exists, theirs), None)):
         found.warnings.append(
