@@ -14,10 +14,11 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, TypeAlias
 
 from pyraft_fast._native._rdb import crc64, encode_elements
+from pyraft_fast._rdb.dialects import is_later_valkey, read_in_dialect
 from pyraft_fast._rdb.payload import CHECK_BYTES as CHECK_BYTES
-from pyraft_fast._rdb.payload import FUNCTION, KEY_METADATA, VERSION, VERSIONS
+from pyraft_fast._rdb.payload import FUNCTION, KEY_METADATA, VERSION
 from pyraft_fast._rdb.reader import RdbReader
-from pyraft_fast._rdb.values import Value, read_template, read_value, skip_key_metadata, skip_module
+from pyraft_fast._rdb.values import Value, read_template, skip_key_metadata, skip_module
 from pyraft_fast._rdb.writer import length, value_pieces
 from pyraft_fast.errors import BadPayload
 
@@ -48,9 +49,9 @@ Entry: TypeAlias = Key | RdbLibrary
 
 
 def read_file(reader: RdbReader) -> Iterator[Entry]:
-    """Yield a file's entries. Raises BadPayload if it is damaged or too new."""
+    """Yield a file's entries. Raises BadPayload if it is damaged or has an unknown type."""
     head = reader.take(HEAD_BYTES)
-    _check_head(head)
+    version = _version_in(head)
     database, end_ms = 0, None
     while (mark := reader.byte()) != END:
         reader.begin()
@@ -62,13 +63,13 @@ def read_file(reader: RdbReader) -> Iterator[Entry]:
             end_ms = reader.number(4) * 1000
         elif mark == FUNCTION:
             yield RdbLibrary(reader.text())
-        elif mark == TEMPLATE:
+        elif mark == TEMPLATE and not is_later_valkey(version):
             read_template(reader)
         elif mark == KEY_METADATA and head.startswith(b"REDIS"):  # Valkey uses it otherwise
             skip_key_metadata(reader)
         elif mark < TEMPLATE:
             name = reader.text()
-            value = read_value(reader, mark)
+            value = read_in_dialect(reader, mark, version)
             yield Key(database, name, end_ms, value, reader.trouble)
             end_ms = None
         else:
@@ -103,13 +104,12 @@ def _body(entries: Iterable[Entry], is_for_valkey: bool) -> Iterator[bytes]:
     yield bytes((END,))
 
 
-def _check_head(head: bytes) -> None:
+def _version_in(head: bytes) -> int:
     name = next((name for name in NAMES if head.startswith(name)), None)
     digits = head[len(name or b"") :]
-    if name is None or not digits.isdigit():
+    if name is None or not digits.isdigit() or not int(digits):
         raise BadPayload("it does not begin like an RDB file")
-    if int(digits) not in VERSIONS:
-        raise BadPayload(f"RDB version {int(digits)} is not supported")
+    return int(digits)
 
 
 def _skip(reader: RdbReader, mark: int) -> None:

@@ -19,8 +19,9 @@ from typing import Final
 
 from pyraft_fast._base.limits import LIBRARIES_BYTES_MAX
 from pyraft_fast._native._rdb import crc64
+from pyraft_fast._rdb.dialects import is_later_valkey, read_in_dialect
 from pyraft_fast._rdb.reader import RdbReader
-from pyraft_fast._rdb.values import Value, read_value, skip_key_metadata
+from pyraft_fast._rdb.values import Value, skip_key_metadata
 from pyraft_fast._rdb.writer import length, write_value
 from pyraft_fast.errors import BadPayload, CommandError
 
@@ -28,7 +29,7 @@ KEY_METADATA: Final = 0xF3
 FUNCTION: Final = 0xF5
 TYPED_MARK: Final = b"pyraft-fast:typed"  # its first byte is no type of Redis
 VERSION: Final = 10  # the version that we write: Redis 7.0
-VERSIONS: Final = frozenset({*range(1, 16), 80})  # the versions that we read; 80 is Valkey 9
+LISTED_VERSIONS: Final = frozenset({*range(1, 16), 80})  # nodes up to release 0.10 read no others
 # Nodes of release 0.2 reject these versions, and every type above OLDER_TYPE_MAX.
 NEWER_VERSIONS: Final = (14, 15)
 OLDER_TYPE_MAX: Final = 25
@@ -49,7 +50,7 @@ def restore_value(data: bytes, shift_ms: int = 0) -> Value:
     or if the value is not supported.
     """
     reader = RdbReader(_opened(data))
-    value = _read_body(reader, shift_ms)
+    value = _read_body(reader, version_of(data), shift_ms)
     if not reader.is_over:
         raise BadPayload("something follows its end")
     return value
@@ -64,18 +65,18 @@ def split_typed(data: bytes) -> tuple[Value | None, bytes] | None:
         return None
     content = _opened(data)
     reader = RdbReader(content)
-    flat = None if content.startswith(TYPED_MARK) else _read_body(reader, 0)
+    flat = None if content.startswith(TYPED_MARK) else _read_body(reader, version_of(data), 0)
     if not content.startswith(TYPED_MARK, reader.place):  # the mark was part of the value
         return None
     return flat, content[reader.place + len(TYPED_MARK) :]
 
 
-def _read_body(reader: RdbReader, shift_ms: int) -> Value:
+def _read_body(reader: RdbReader, version: int, shift_ms: int) -> Value:
     form = reader.byte()
-    if form == KEY_METADATA:
+    if form == KEY_METADATA and not is_later_valkey(version):
         skip_key_metadata(reader)
         form = reader.byte()
-    value = read_value(reader, form, shift_ms)
+    value = read_in_dialect(reader, form, version, shift_ms)
     if reader.trouble:
         raise CommandError(f"Bad data format: {reader.trouble}")
     return value
@@ -128,9 +129,17 @@ def version_of(data: bytes) -> int:
     return int.from_bytes(data[-FOOTER_BYTES:-CHECK_BYTES], "little")
 
 
+def refuse_unlisted(data: bytes) -> None:
+    """Raise the error that release 0.10 raises, if it does not read this payload's version."""
+    if int.from_bytes(data[-FOOTER_BYTES:-CHECK_BYTES], "little") not in LISTED_VERSIONS:
+        raise CommandError(WRONG_FOOTER)
+
+
 def is_newer(data: bytes) -> bool:
     """Whether a value uses a version or type that release 0.2 cannot read."""
-    return version_of(data) in NEWER_VERSIONS or (bool(data) and data[0] > OLDER_TYPE_MAX)
+    version = version_of(data)
+    is_read = version in LISTED_VERSIONS and version not in NEWER_VERSIONS
+    return not is_read or data[0] > OLDER_TYPE_MAX
 
 
 def refuse_newer(data: bytes) -> None:
@@ -145,12 +154,12 @@ def refuse_newer(data: bytes) -> None:
 def is_empty(data: bytes) -> bool:
     """Whether a payload is a valid footer alone, as FUNCTION DUMP returns without libraries."""
     version, check = int.from_bytes(data[:2], "little"), int.from_bytes(data[2:], "little")
-    return len(data) == FOOTER_BYTES and version in VERSIONS and crc64(data[:2]) == check
+    return len(data) == FOOTER_BYTES and version > 0 and crc64(data[:2]) == check
 
 
 def _opened(data: bytes) -> bytes:
     """Verify the footer and return the bytes before it. Raises CommandError."""
     check = int.from_bytes(data[-CHECK_BYTES:], "little")
-    if version_of(data) not in VERSIONS or crc64(data[:-CHECK_BYTES]) != check:
+    if not version_of(data) or crc64(data[:-CHECK_BYTES]) != check:
         raise CommandError(WRONG_FOOTER)
     return data[:-FOOTER_BYTES]

@@ -34,7 +34,7 @@ from pyraft_fast._commands.words import Words, integer, option, raw, syntax_erro
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.hashes import ExpiringFields
-from pyraft_fast._rdb.payload import dump_value, seal, sealed_pieces, split_typed
+from pyraft_fast._rdb.payload import dump_value, refuse_unlisted, seal, sealed_pieces, split_typed
 from pyraft_fast._rdb.values import (
     HASH,
     LIST,
@@ -294,6 +294,8 @@ def do_restore(context: Context, words: Words) -> Status:
 
 def _restored(store: Store, key: str, payload: bytes) -> object:
     """The value that a payload gives a key. Raises CommandError."""
+    if store.level < rules.ANY_RDB_VERSION:
+        refuse_unlisted(payload)
     record = restore_record(payload) if store.level >= rules.TYPED_RECORDS else None
     if record is None:
         return codes.thaw(*frozen(store.behaviour.value_in(payload, store.shift_ms)))

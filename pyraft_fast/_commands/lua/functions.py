@@ -9,13 +9,15 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from pyraft_fast._base.limits import LIBRARIES_BYTES_MAX
 from pyraft_fast._base.refusals import CompileError
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.lua.scripts import arguments_of, run
 from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.libraries import Function, Libraries, Library
-from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._commands.words import (
     Words,
@@ -26,7 +28,7 @@ from pyraft_fast._commands.words import (
     raw,
     text,
 )
-from pyraft_fast._rdb.payload import dump_libraries
+from pyraft_fast._rdb.payload import dump_libraries, refuse_unlisted
 from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 
@@ -207,6 +209,13 @@ def do_function(context: Context, words: Words) -> object:
     return Status("OK")
 
 
+def libraries_of(store: Store, payload: bytes, accepts_newer: bool = True) -> list[bytes]:
+    """Decode the payload of FUNCTION RESTORE as all nodes can. Raises CommandError."""
+    if store.level < rules.ANY_RDB_VERSION and len(payload) <= 2 * LIBRARIES_BYTES_MAX:
+        refuse_unlisted(payload)  # a longer one is refused for its size
+    return store.behaviour.libraries_in(payload, accepts_newer)
+
+
 def _restore(context: Context, words: Words) -> None:
     """Restore all libraries in a payload, or none if any of them fails."""
     policy = option(words[3]) if len(words) == 4 else "APPEND"
@@ -214,7 +223,7 @@ def _restore(context: Context, words: Words) -> None:
         raise CommandError(
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
-    codes = context.store.behaviour.libraries_in(raw(str(words[2])))
+    codes = libraries_of(context.store, raw(str(words[2])))
     together = Libraries()
     if policy != "FLUSH":
         together.take(context.store.libraries)

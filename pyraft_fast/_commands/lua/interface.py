@@ -9,10 +9,13 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast._commands.lua import functions, scripts
-from pyraft_fast._commands.lua.functions import do_function
+from pyraft_fast._commands.lua.functions import do_function, libraries_of
 from pyraft_fast._commands.lua.script_run import SCRIPT_COMMANDS, ScriptCommand, ScriptRun
 
-__all__ = ["MODULES", "ScriptCommand", "ScriptRun", "do_function", "is_callable_from_script"]
+__all__ = [
+    "MODULES", "ScriptCommand", "ScriptRun", "do_function", "is_callable_from_script",
+    "libraries_of",
+]  # fmt: skip
 
 MODULES: Final = scripts, functions  # each has its `COMMANDS`
 

@@ -210,6 +210,8 @@ COPIED_FIELD_DEADLINES: Final = 11  # a hash that the node has to copy keeps its
 UNKNOWN_IDLE_TIMES: Final = 11  # OBJECT fails with the remedy if the use of keys is not tracked
 HELD_SORT_TARGETS: Final = 11  # SORT ... STORE changes a list in place if the handler holds it
 TYPED_RESULTS: Final = 11  # a typed handler's {"quit": 1} is a map, and closes no connection
+# RESTORE and FUNCTION RESTORE take a payload of any RDB version, if they know its type.
+ANY_RDB_VERSION: Final = 11
 KEYS_AS_TEXTS: Final = 11  # KEYS, SCAN and RANDOMKEY list a handler's key 7 as "7"
 TEXT_PINS: Final = 11  # a Redis client's pinned call is logged as "orders.add@2/text"
 RECORDED_SECRETS: Final = 11  # the catalog says whether the recorded class stores any secret

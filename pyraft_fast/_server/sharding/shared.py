@@ -16,7 +16,7 @@ from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.lua.interface import do_function
+from pyraft_fast._commands.lua.interface import do_function, libraries_of
 from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS
 from pyraft_fast._commands.state.store import Context, Store
@@ -99,7 +99,7 @@ def _change_functions(node: Context, words: Words) -> object:
     if verb == "DELETE" and len(words) == 3 and words[2] not in known:
         return True
     if verb == "RESTORE" and words[2:] and [option(word) for word in words[3:]] in ([], ["APPEND"]):
-        codes = node.store.behaviour.libraries_in(raw(str(words[2])), accepts_newer=False)
+        codes = libraries_of(node.store, raw(str(words[2])), accepts_newer=False)
         if all(text(code) in names for code in codes):
             return True
     return do_function(node, words)

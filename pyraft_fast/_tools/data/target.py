@@ -29,13 +29,11 @@ from pyraft_fast._commands.data.records import RECORD, dump_record, restore_reco
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._output.progress import size_of
 from pyraft_fast._rdb.payload import (
-    VERSIONS,
     dump_libraries,
     dump_value,
     is_newer,
     restore_libraries,
     restore_value,
-    version_of,
 )
 from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
@@ -136,9 +134,7 @@ class ImportTarget:
         need splitting, or are in a format that older nodes cannot read.
         """
         is_string = payload[0] == FORMS[STRING]  # the first byte is the RDB type
-        if version_of(payload) not in VERSIONS:
-            self.refuse(database, key, f"RDB version {version_of(payload)} is not supported")
-        elif (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
+        if (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
             # Without decoding, we assume a word for every two bytes. This only sizes the batch.
             estimated_words = 1 if is_string else len(payload) // 2
             self._restore(database, key, end_ms, payload, estimated_words)

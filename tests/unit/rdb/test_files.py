@@ -50,7 +50,7 @@ def test_metadata_between_keys_is_read_or_skipped() -> None:
 @pytest.mark.parametrize(
     ("head", "body", "said"),
     [
-        (b"REDIS0099", b"\xff", "RDB version 99 is not supported"),
+        (b"VALKEY081", b"\xf2\x00", "unknown opcode 242"),
         (b"REDIS00x1", b"\xff", "does not begin like"),
         (b"something", b"\xff", "does not begin like"),
         (b"REDIS0011", named("a"), "it ends early"),

@@ -1,10 +1,11 @@
-"""The types of RDB versions 13 to 15."""
+"""The types of RDB versions from 13 on."""
 
 from __future__ import annotations
 
 import pytest
 
 from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.state.rules import ANY_RDB_VERSION
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._rdb import encode_elements
 from pyraft_fast._rdb.payload import restore_value
@@ -73,3 +74,50 @@ def test_template_hashes_become_plain_hashes() -> None:
     body = b"\xf2\x07" + FIELDS + named("skipped", ARRAY[:-10]) + b"\xf3\x01META\x02\x09\x00"
     body += named("p", b"\x1e" + packed(7, "x", "y")) + named("q", b"\x20\x07" + VALUES)
     assert [key.value for key in entries(body + b"\xff", b"REDIS0015")[1:]] == [HASH, HASH]
+
+
+STRING = b"\x00\x05hello"
+PATH_HASH = b"\x17\x02" + b"\x02/a\x02\x01f\x01v\x01g\x01w" + b"\x02/b\x01\x01f\x01v"
+# Redis' hash with one field. In Valkey 10, its type is that of a set.
+TYPE_24 = b"\x18" + bytes(8) + b"\x01\x00\x01a\x01x"
+
+
+@pytest.mark.parametrize("head", [b"VALKEY081", b"VALKEY099", b"REDIS0016"])
+def test_a_file_of_a_future_version_is_read(head: bytes) -> None:
+    (key,) = entries(named("k", STRING) + b"\xff", head)
+    assert key.value == ("string", "hello")
+
+
+def test_a_path_hash_is_skipped_by_name() -> None:
+    skipped, kept = entries(named("p", PATH_HASH) + named("k", STRING) + b"\xff", b"VALKEY081")
+    assert "path hash" in skipped.trouble
+    assert (kept.value, kept.trouble) == (("string", "hello"), "")
+
+
+def test_a_type_of_valkey_is_not_taken_for_that_of_redis() -> None:
+    body = named("k", TYPE_24) + b"\xff"
+    assert entries(body, b"REDIS0016")[0].value == ("hash", {"a": "x"})
+    with pytest.raises(CommandError, match="unknown type 24 of Valkey"):
+        entries(body, b"VALKEY082")
+
+
+def test_import_converts_future_versions_for_older_nodes() -> None:
+    target = LocalTarget()
+    for key, body in {"s": STRING, "p": PATH_HASH, "set": TYPE_24}.items():
+        target.put_payload(0, key, 0, raw(sealed(body, 82)))
+    target.flush()
+    assert target.run("get", "s") == "hello"
+    assert "path hash" in target.refusals[0, "p"]
+    assert "unknown type 24" in target.refusals[0, "set"]
+
+
+@pytest.mark.parametrize(
+    "words", [("restore", "s", "0", sealed(STRING, 81)), ("function", "restore", sealed(b"", 81))]
+)
+def test_a_future_version_is_restored_only_once_all_nodes_can(words: tuple[str, ...]) -> None:
+    node = LocalTarget().node
+    node.store.agree(Agreement(level=ANY_RDB_VERSION - 1))
+    with pytest.raises(CommandError, match="version or checksum"):
+        node.run(*words)
+    node.store.agree(Agreement(level=ANY_RDB_VERSION))
+    assert node.run(*words) == "OK"
