@@ -35,7 +35,7 @@ from pyraft_fast._config.address import GuessedAddress, is_loopback, parse_addre
 from pyraft_fast._config.files import directives
 from pyraft_fast._config.files.identity import choose_nid
 from pyraft_fast._config.flags import LOCAL_ADDRESS, NodeParser
-from pyraft_fast._config.passwords import trim
+from pyraft_fast._config.passwords import is_pipe, trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._node.deferred import DeferredNode
 from pyraft_fast._node.never_started import expect_start
@@ -248,9 +248,12 @@ def parse_default_args(
         parser.error(str(error))
     if checked.drill:  # one process holds the keys of all groups
         _put(args, {"group_count": 1})
-    # Read password files only once: they may be pipes, as with <(vault read ...).
+    # Password files may be pipes, as with <(vault read ...), which can be read only once.
     if checked.password_file:
         _put(args, {"password": checked.password, "password_file": None})
+        if not is_pipe(checked.password_file):  # the node follows its changes
+            followed = {"password": None, "password_file": checked.password_file}
+            args.raft_configured = {**args.raft_configured, **followed}
     if checked.tls_key_pass_file:
         _put(args, {"tls_key_file_pass": checked.tls_key_file_pass, "tls_key_pass_file": None})
     shares_output = getattr(args, "raft_group_count", 1) > 1  # with the nodes of other groups

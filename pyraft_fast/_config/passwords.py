@@ -3,6 +3,10 @@
 `echo` adds a line end, Notepad a byte order mark, and PowerShell's `>` writes UTF-16. None of that
 is part of a password, and neither is white space around it. Failures raise ConfigError, with a
 message that may name a file but does not quote its content.
+
+Unlike in the cluster secret, a plain second line is part of the password: `openssl rand -base64 50`
+wraps its output, and the four characters in its second line must not let anybody in. While a
+password is being changed, the other one stands in a line `also PASSWORD`.
 """
 
 from __future__ import annotations
@@ -30,6 +34,7 @@ SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
 # A comment begins with "#", ";" or "//". The last two count only before a space or the line's end,
 # since a secret in base64 may begin with "//".
 COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
+ALSO: Final = re.compile(r"[\r\n][ \t]*also[ \t]+(\S[^\r\n]*)")  # never the first line
 
 
 def trim(text: str) -> str:
@@ -49,6 +54,12 @@ def is_comment(line: str) -> bool:
     return COMMENT.match(line) is not None
 
 
+def passwords_in(text: str) -> list[str]:
+    """Return the password that our tools send, followed by those in `also` lines."""
+    text = trim(text)
+    return [trim(password) for password in (ALSO.sub("", text), *ALSO.findall(text))]
+
+
 def check_password(password: str) -> list[str]:
     """Return the warnings about the clients' password, or raise ConfigError.
 
@@ -58,7 +69,8 @@ def check_password(password: str) -> list[str]:
     A password is its file's whole text. We cannot skip a comment in it, because clients that read
     the same file send all of it.
     """
-    lines = lines_of(password)
+    main, *others = passwords_in(password)
+    lines = lines_of(main)
     comments = [*filter(is_comment, lines)]
     if len(comments) == len(lines) > 1:
         raise ConfigError(
@@ -67,10 +79,19 @@ def check_password(password: str) -> list[str]:
         )
 
     warnings = []
-    if comments and len(password.split()) > 1:  # One word such as "#x7Tq" is an ordinary password.
+    if comments and len(main.split()) > 1:  # One word such as "#x7Tq" is an ordinary password.
         warnings.append(
             "the password has a line that looks like a comment, but counts as part of it; put the "
             "password alone into its file or variable"
+        )
+    elif len(lines) > 1:
+        warnings.append(
+            f"the password has {len(lines)} lines, which clients must send together; to accept a "
+            "second password, begin its line with `also `"
+        )
+    if others:
+        warnings.append(
+            f"{1 + len(others)} passwords are valid; keep only one unless you are changing it"
         )
     if password != trim(password):
         warnings.append(
@@ -78,6 +99,20 @@ def check_password(password: str) -> list[str]:
             "in with or without them"
         )
     return warnings
+
+
+def check_successor(old: str, new: str) -> None:
+    """Raise ConfigError if a password file was changed in a way that would lock all clients out."""
+    check_password(new)
+    before, after = passwords_in(old), passwords_in(new)
+    dropped = set(before) - set(after)
+    for password in set(after) - set(before):
+        if not dropped.isdisjoint(lines_of(password)):
+            raise ConfigError("a line was added to it; begin a second password with `also `")
+        if is_comment(password) and len(lines_of(password)) == 1 < len(password.split()):
+            raise ConfigError("its file has only a comment")
+        if any(whole.startswith(password) for whole in dropped):
+            raise ConfigError("its file is incomplete: it ends in the middle of a password")
 
 
 def read_bytes(file: str, bytes_max: int) -> bytes:
@@ -113,6 +148,12 @@ def _encoding_of(data: bytes) -> str:
     if len(data) > 1 and not any(data[::2]):
         return "utf-16-be"
     return "utf-8"
+
+
+def is_pipe(file: str) -> bool:
+    """Whether a file can be read only once, or only through a descriptor of this process."""
+    is_descriptor = file.startswith(("/dev/fd/", "/dev/stdin"))
+    return is_descriptor or (os.path.exists(file) and not os.path.isfile(file))
 
 
 def read_password_file(file: str) -> str:

@@ -453,7 +453,11 @@ class Settings:
         secret=True,
     )
     password_file: str | None = _setting(
-        "--requirepass-file FILE", "read that password from a file", _file, secret=True
+        "--requirepass-file FILE",
+        "read that password from a file, and follow its changes; a line `also PASSWORD` adds "
+        "another",
+        _file,
+        secret=True,
     )
     acl_file: str | None = _setting(
         "--aclfile FILE",

@@ -24,6 +24,7 @@ class Reloadable(Generic[T]):
     """The value that `load` builds from `files`. Raises ConfigError if the first load fails.
 
     `check(old, new)` raises ConfigError to refuse a new value. `warn` gets a line for each change.
+    `known` is a value that was loaded earlier. With it, the first load counts as a reload.
     """
 
     def __init__(
@@ -33,6 +34,7 @@ class Reloadable(Generic[T]):
         check: Callable[[T, T], None],
         files: Callable[[], Sequence[str | None]],
         warn: Callable[[str], None],
+        known: T | None = None,
     ) -> None:
         self._what = what
         self._load = load
@@ -41,10 +43,12 @@ class Reloadable(Generic[T]):
         self._warn = warn
         self._names = files()  # CONFIG SET may name others
         self._stamps = self._stat_files()
-        self._value = load()
+        self._value = load() if known is None else known
         self._polled = self._tried = time.monotonic()
         self._changes = 0
         self._problem = ""
+        if known is not None:
+            self._reload()
 
     def get(self) -> T:
         """Return the value in use."""

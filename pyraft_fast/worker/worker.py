@@ -12,7 +12,9 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.table import CALLBACKS, HandlerDict, Table
+from pyraft_fast._config.passwords import passwords_in
 from pyraft_fast.errors import RaftException
 from pyraft_fast.worker._listener import CONNECTIONS_MAX, Listener, WorkerHost, serve
 
@@ -46,7 +48,7 @@ class Worker:
         self.worker_offset = 0
         self.connections_max = CONNECTIONS_MAX
         self._listener: Listener | None = None
-        self._password: str | None = None  # the node's password
+        self._users: Users | None = None  # the node's, which know its current password
         if addr:
             self._set_addr(addr)
 
@@ -111,7 +113,7 @@ class Worker:
             host, _, port = str(owner.addr).rpartition(":")
             self._set_addr(f"{host}:{int(port) + self.worker_offset}")
         self.shutdown_flag = False
-        self._password = owner.settings.password
+        self._users = owner.store.databases.users
         self._listener = Listener(self, owner)
         self._listener.start()
 
@@ -150,9 +152,12 @@ class Worker:
             raise RaftException(f"cannot relay to leader: {error}") from error
         pio = (self.p or RespProtocol()).open_io(sock)
         try:
-            if self._password is not None:
-                pio.write(["auth", self._password])
-                pio.read()  # if AUTH fails, the command will fail too
+            # While the password is being changed, the leader may know only one of ours.
+            text = None if self._users is None else self._users.own_password
+            for password in passwords_in(text) if text else ():
+                pio.write(["auth", password])
+                if not isinstance(pio.read(), Exception):  # if all fail, the command will too
+                    break
             pio.write(cmd)
             return pio.read()
         finally:

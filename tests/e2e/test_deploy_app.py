@@ -194,17 +194,14 @@ def test_no_request_fails_in_a_release_a_correction_and_a_rollback(site: Site) -
 
 
 def test_the_password_changes_as_the_page_on_security_says(site: Site) -> None:
-    add_password = "cd /etc/seats\n" + block("new-password", page="security.md")
-    site.run(add_password)
-    earlier = site.path("/etc/seats/new-password").read_text()
-    site.run(add_password)
-    old, new = (site.path(f"/etc/seats/{one}").read_text() for one in ("password", "new-password"))
-    eventually(lambda: [site.count_logins(one) for one in (earlier, old, new)] == [0, 3, 3])
+    old, new = site.path("/etc/seats/password").read_text().strip(), "a-new-password"
+    both = block("also NEW", "text", page="security.md")
+    both = both.replace("OLD-PASSWORD", old).replace("NEW-PASSWORD", new)
     with bookings_succeed(site):
-        for host in HOSTS:
-            site.path("/etc/seats/password", host).write_text(new)
-            site.run(block("switch.sh 1"), host)
-    assert [site.count_logins(one) for one in (old, new)] == [0, 3]
+        for text, logins in ((both, [3, 3]), (new, [0, 3])):
+            for host in HOSTS:
+                site.path("/etc/seats/password", host).write_text(text)
+            eventually(lambda wanted=logins: [*map(site.count_logins, (old, new))] == wanted)
 
 
 def test_a_piped_backup_outlasts_a_failed_one_and_is_restored(site: Site) -> None:

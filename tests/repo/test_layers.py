@@ -34,7 +34,7 @@ LAYERS: dict[str, set[str]] = {
     "_ipc": {"_storage"},
     "_consensus": {"_config", "_ipc", "_raft", "_security", "_storage"},
     "_commands": {"_config", "_rdb", "_security", "protocol"},
-    "worker": {"_commands", "protocol"},
+    "worker": {"_commands", "_config", "protocol"},
     "machines": {"_commands", "protocol", "worker"},
     "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
     "_calling.snapshots": {"_commands", "_ipc", "_storage", "machines"},

@@ -23,7 +23,7 @@ from pyraft_fast._commands.acl.user import Denial, User, hash_of, knows_all
 from pyraft_fast._commands.spec import built_in
 from pyraft_fast._commands.state.interfaces import Database, NamedDatabases
 from pyraft_fast._commands.words import Words
-from pyraft_fast._config.passwords import trim
+from pyraft_fast._config.passwords import passwords_in, trim
 from pyraft_fast.errors import CommandError, RaftException, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
@@ -55,6 +55,7 @@ class Users:
         "on_change",
         "on_denied",
         "own_hashes",
+        "own_password",
         "propose",
         "renames",
     )  # fmt: skip
@@ -63,7 +64,8 @@ class Users:
         self._databases = databases
         self._read: dict[str, tuple[str, User]] = {}  # parsed users, each with its source text
         self._chars: int | None = None  # of all names and rules; None until they are counted
-        self.own_hashes: list[str] = []  # of the password in this node's settings
+        self.own_password: str | None = None  # from this node's settings, or its file as it is now
+        self.own_hashes: list[str] = []  # of the forms in which clients may send it
         self.configured: dict[str, User] = {}
         self.renames: dict[str, str] = {}  # see `renames`
         # The users that clients are checked against. They stay in force while a snapshot loads.
@@ -208,8 +210,9 @@ class Users:
 
     def ask_for(self, password: str | None) -> None:
         """Require the password from this node's settings."""
-        # Clients of earlier releases may still send it with its line end.
-        accepted = () if password is None else (trim(password), password)
+        # A client that reads the same file sends its whole text, perhaps with the line end.
+        accepted = () if password is None else (trim(password), password, *passwords_in(password))
+        self.own_password = password
         self.own_hashes = [hash_of(password) for password in accepted]
         self._refresh_user(DEFAULT)
 

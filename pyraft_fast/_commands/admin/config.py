@@ -15,7 +15,11 @@ from pyraft_fast._commands.admin.parameters import (
     ConfigParameter,
     read_script_steps,
 )
-from pyraft_fast._commands.admin.shared_settings import SENTINEL_CLIENTS, SHARED, has_sentinel_clients
+from pyraft_fast._commands.admin.shared_settings import (
+    SENTINEL_CLIENTS,
+    SHARED,
+    has_sentinel_clients,
+)
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
 from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
@@ -226,6 +230,8 @@ def _read_setting(settings: Settings, name: str, text: str) -> object:
 
 
 def _needs_restart(setting: Setting) -> ConfigError:
+    if setting.config == "requirepass":
+        return ConfigError("start the node with --requirepass-file, and edit that file")
     return ConfigError(f"it can't change while the node runs; start it with {setting.flag}")
 
 

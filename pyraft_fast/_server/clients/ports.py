@@ -1,7 +1,7 @@
 """Serves clients on a node's listening sockets, each either plain or with TLS.
 
 A listener uses TLS if its port is `--tls-port`. If that is the main port too, there is no plain
-access. Certificates are reloaded when their files change, so renewing one needs no restart.
+access. Certificates and the password are reloaded when their files change, without a restart.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from pyraft_fast._config.passwords import is_pipe
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._security.certificates import ClientContexts, files_of, reason_of
@@ -23,6 +24,7 @@ from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.dispatcher import Dispatcher
 from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.password_file import PasswordFile
 from pyraft_fast._server.clients.tls import SecuredStream
 from pyraft_fast.errors import broken
 
@@ -55,6 +57,12 @@ class Ports:
         self._loop = loop
         self._settings = settings
         self._silent_until = 0.0
+
+        self._password: PasswordFile | None = None
+        # A pipe, as from <(vault read ...), cannot be read again.
+        if settings.password_file and not is_pipe(settings.password_file):
+            users = front.host.store.databases.users
+            self._password = PasswordFile(settings.password_file, users, front.host.log_warn)
 
         self._context: Reloadable[ClientContexts] | None = None
         if settings.tls_port:
@@ -109,14 +117,18 @@ class Ports:
             logger.warning("TLS handshake with a client failed: %s", reason_of(error))
 
     def second_passed(self) -> None:
-        """Reload the certificates if their files have changed."""
+        """Reload the password and the certificates if their files have changed."""
+        if self._password is not None:
+            self._password.refresh()
         if self._context is not None:
             self._context.get()
 
     def info(self) -> list[dict[str, object]]:
-        """Describe the certificate for monitoring, if there is one."""
-        kept = self._context
-        return [] if kept is None else [{**kept.info(), "expires": kept.get().expires}]
+        """Describe the password's file and the certificate for monitoring, if there are any."""
+        found = [] if self._password is None else [self._password.info()]
+        if (kept := self._context) is not None:
+            found.append({**kept.info(), "expires": kept.get().expires})
+        return found
 
     def stop_accepting(self) -> None:
         """Close the listeners. Existing connections stay open."""

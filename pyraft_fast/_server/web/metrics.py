@@ -308,7 +308,7 @@ MEASURES: Final = (
     ),
     Measure(
         "pyraft_credential_changes_total", COUNTER,
-        "Times that a new certificate or cluster secret was loaded.", _credentials("changes"),
+        "Times that a new certificate, password or secret was loaded.", _credentials("changes"),
         ("credential",),
     ),
     Measure(

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from pyraft_fast._config.passwords import read_password_file, read_password_variable
+from pyraft_fast._config.passwords import passwords_in, read_password_file, read_password_variable
 from pyraft_fast.client._addresses import ParsedAddresses, read_members
 from pyraft_fast.errors import ConfigError, NoAuth, NoPerm
 
@@ -77,4 +77,5 @@ def explained(rules: str = "") -> Iterator[None]:
 
 def read_password(path: str | None, variable: str) -> str | None:
     """Read a password from a file if one is named, or else from an environment variable."""
-    return read_password_variable(variable) if path is None else read_password_file(path)
+    text = read_password_variable(variable) if path is None else read_password_file(path)
+    return text and passwords_in(text)[0]

@@ -347,11 +347,10 @@ def test_an_extra_worker_greets_as_the_node_does() -> None:
 
 def test_relaying_gives_the_password(listening: Any) -> None:
     worker, node = listening
-    node.settings = Settings("1", "127.0.0.1:5010", password="secret")
-    node.store.databases.users.ask_for("secret")
     asking = Worker("127.0.0.1:0")
     asking.handler, asking.worker_offset = worker.handler, 2
     asking.start(node)
+    node.store.databases.users.ask_for("changed since the start")
     leader = FakeNode()
     leader.addr = f"127.0.0.1:{asking._listener.port - 2}"
     try:

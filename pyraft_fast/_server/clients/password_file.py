@@ -1,0 +1,45 @@
+"""Follows `--requirepass-file`, so that changing the password needs no restart."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from pyraft_fast._commands.acl.users import DEFAULT, Users
+from pyraft_fast._config.passwords import check_successor, passwords_in, read_password_file
+from pyraft_fast._security.reloadable import Reloadable
+
+
+class PasswordFile:
+    """Gives `users` the passwords that are in the file. Loop thread only.
+
+    It reads the file at once. The settings may be days old, as in a web server's worker that takes
+    over the node, and must not bring back a password that has been removed since.
+    """
+
+    def __init__(self, file: str, users: Users, warn: Callable[[str], None]) -> None:
+        self._users = users
+        self._warn = warn
+        load = partial(read_password_file, file)
+        self._text: Reloadable[str] = Reloadable(
+            "password", load, check_successor, lambda: [file], warn, known=users.own_password
+        )
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Apply a change of the file. Connections that have logged in stay open."""
+        old, new = self._users.own_password, self._text.get()
+        if old is None or old == new:
+            return
+        self._users.ask_for(new)
+
+        dropped = set(passwords_in(old)) - set(passwords_in(new))
+        if any(map(self._users.known[DEFAULT].accepts, dropped)):
+            remedy = "send ACL SETUSER default resetpass"
+            if DEFAULT in self._users.configured:
+                remedy = "remove it from the line `user default`"
+            self._warn(f"the old password is still valid, as the user `default` has it; {remedy}")
+
+    def info(self) -> dict[str, object]:
+        """Describe the file for monitoring."""
+        return self._text.info()
