@@ -1,7 +1,8 @@
 """Turns a configuration file into settings.
 
-Each flag has a directive. A later line overrides an earlier one, and flags override the file. Where
-the file is silent, Redis' defaults for `port`, `bind` and `protected-mode` apply.
+Each flag has a directive. A later line overrides an earlier one, except in `ADDING`, and flags
+override the file. Where the file is silent, Redis' defaults for `port`, `bind` and
+`protected-mode` apply.
 
 `read_configuration` gives the values from which the caller builds `Settings`. Three checks need
 those finished settings, so the caller runs them afterwards: `protect_peer_port`, `check_folder` and
@@ -52,6 +53,8 @@ OWN: Final = {
 }
 # The settings whose directives take several words.
 LISTS: Final = ("ensemble", "bind", "group_seeds", "output_limits", "tls_protocols")
+# Their lines add up, since each member or class of clients may have its own. `members ""` resets.
+ADDING: Final = ("ensemble", "output_limits")
 # These lines limit what clients may do. We only collect them, and `_commands.acl` applies them.
 RESTRICTIONS: Final = ("user", "rename-command", "acl-pubsub-default")
 # An unknown directive with one of these in its name may be meant to keep somebody out.
@@ -132,8 +135,7 @@ def _add_directive(found: Configuration, directive: Directive, folder: str) -> N
     """File one line as a setting, a restriction, a directive of Redis, or a warning."""
     values = found.values
     name = OWN.get(directive.name)
-    if name == "output_limits" and name in values:
-        # Each class of clients has a line of its own, so these lines add up.
+    if name in ADDING and values.get(name) and any(directive.words):
         directive = directive._replace(words=[values[name], *directive.words])
 
     if name is not None:

@@ -84,6 +84,15 @@ def test_flags_override_later_lines_which_override_earlier_ones(load: Load) -> N
     assert settings.password == "from a file"
 
 
+def test_repeated_members_lines_add_up(load: Load) -> None:
+    """If only the last one counted, the node that it names would found a cluster alone."""
+    lines = [f"members {n}/127.0.0.1:50{n}0" for n in (1, 2, 2, 3)]
+    text = "\n".join(["address 127.0.0.1:5030", "node-id 3", *lines])
+    assert load(text).ensemble == {"1": "127.0.0.1:5010", "2": "127.0.0.1:5020"}
+    assert load(text, "-e", "4/127.0.0.1:5040").ensemble == {"4": "127.0.0.1:5040"}
+    assert not load(f'{text}\nmembers ""').ensemble
+
+
 def test_a_directive_holds_where_a_program_has_taken_its_flag(load: Load) -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--timeout")
