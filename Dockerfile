@@ -26,4 +26,4 @@ STOPSIGNAL SIGTERM
 # Flags or a file's path start a node, in /data unless they name another folder.
 # Any other first word is a command, such as `status`.
 ENTRYPOINT ["sh", "-c", "case $1 in ''|-*|*[./]*) set -- --default-dir /data \"$@\";; esac; exec pyraft-fast \"$@\"", "sh"]
-CMD ["-a", ":5010", "-i", "1"]
+CMD ["--default-address", ":5010", "--default-id", "1"]

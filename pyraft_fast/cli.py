@@ -108,6 +108,9 @@ def run_node(argv: Sequence[str]) -> int:
     )
     # The image passes its volume here, since --dir would override the `dir` of a user's file.
     parser.add_argument("--default-dir", dest="raft_default_folder", help=argparse.SUPPRESS)
+    # Likewise, -a and -i in its default command would override the user's environment variables.
+    parser.add_argument("--default-address", dest="raft_default_address", help=argparse.SUPPRESS)
+    parser.add_argument("--default-id", dest="raft_default_id", help=argparse.SUPPRESS)
     args = parse_default_args(parser, join_lists(_flag_file(argv)))
     if args.raft_check:
         from pyraft_fast._server.process.check import report

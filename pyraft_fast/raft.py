@@ -31,15 +31,21 @@ from pyraft_fast._commands.handlers.databases import callers_database, database_
 from pyraft_fast._commands.handlers.signatures import Handlers, Key, read_handler, write_handler
 from pyraft_fast._commands.noop import idle
 from pyraft_fast._commands.versions import version
-from pyraft_fast._config.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
-from pyraft_fast._config.files import directives
+from pyraft_fast._config.address import (
+    GuessedAddress,
+    is_loopback,
+    parse_address,
+    parse_ensemble,
+    read_address,
+)
+from pyraft_fast._config.files import directives, environment
 from pyraft_fast._config.files.identity import choose_nid
 from pyraft_fast._config.flags import LOCAL_ADDRESS, NodeParser
 from pyraft_fast._config.passwords import is_pipe, trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._node.deferred import DeferredNode
 from pyraft_fast._node.never_started import expect_start
-from pyraft_fast._output.development import with_dev_flags
+from pyraft_fast._output.development import is_under_dev, with_dev_flags
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.process.log_output import file_handler, handler_for
 from pyraft_fast._server.sharding.interface import is_launched, launch_groups
@@ -104,12 +110,7 @@ __all__ = [
 # Settings that have another name in the parsed arguments. Programs may have a --password-file.
 ATTRIBUTES = {"password": "requirepass", "password_file": "requirepass_file"}
 ATTRIBUTES |= {name: f"raft_{name}" for name in ("group_count", "group_number", "group_seeds")}
-# Environment variables for secrets: the setting that each provides, and the file that overrides it.
-VARIABLES = {
-    "PYRAFT_FAST_REQUIREPASS": ("password", "password_file"),
-    "PYRAFT_FAST_TLS_KEY_FILE_PASS": ("tls_key_file_pass", "tls_key_pass_file"),
-    "PYRAFT_FAST_CLUSTER_SECRET": ("cluster_secret", "cluster_secret_file"),
-}
+VARIABLES = environment.SECRETS
 # The sections of --help, and how the flags in each begin. The last one takes all other flags.
 SECTIONS = {
     "the node and its cluster": ("-i", "-a", "-e", "-o", "-l", "--dir", "--bind", "--expect",
@@ -243,7 +244,8 @@ def parse_default_args(
     add_default_flags(parser)
     args = parser.parse_args(with_dev_flags(argv))
     try:
-        checked, warnings = _complete(args)
+        port, notices = _add_variables(args)
+        checked, warnings = _complete(args, port)
     except ConfigError as error:
         parser.error(str(error))
     if checked.drill:  # one process holds the keys of all groups
@@ -259,15 +261,16 @@ def parse_default_args(
     shares_output = getattr(args, "raft_group_count", 1) > 1  # with the nodes of other groups
     group = getattr(args, "raft_group_number", None) if shares_output else None
     if getattr(args, "raft_check", False):  # `pyraft-fast --check` reports them itself
-        args.raft_checked = checked, warnings
+        args.raft_checked = checked, [*notices, *warnings]
         return args
     if args.logfile and os.path.dirname(os.path.abspath(args.logfile)) == checked.folder:
         with contextlib.suppress(OSError):
             os.makedirs(checked.folder)
     level = args.loglevel if "loglevel" in args.raft_given else None
     configure_logging(level, args.logfile, group)
-    for warning in () if is_launched() else warnings:  # the launcher has logged them
-        get_logger(__name__).warning("%s: %s", args.raft_config, warning)
+    notices += [f"{args.raft_config}: {warning}" for warning in warnings]
+    for notice in () if is_launched() else notices:  # the launcher has logged them
+        get_logger(__name__).warning("%s", notice)
     is_guessed = isinstance(args.addr, GuessedAddress) and not checked.bind
     if is_guessed and is_loopback(checked.bind_host):
         get_logger(__name__).warning(
@@ -296,10 +299,10 @@ def _launch_groups(parser: argparse.ArgumentParser, args: argparse.Namespace) ->
         raise SystemExit(f"pyraft-fast: {error}") from None
 
 
-def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
+def _complete(args: argparse.Namespace, port: int | None) -> tuple[Settings, list[str]]:
     """Add the file's values and the defaults. Returns the settings, and warnings about the file.
 
-    Raises ConfigError.
+    `port` is the environment's, which replaces that of the address. Raises ConfigError.
     """
     default_folder = getattr(args, "raft_default_folder", None)
     if default_folder and "folder" not in args.raft_given:
@@ -310,10 +313,15 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
         _put(args, file.values)
         if "loglevel" in file.values:
             args.raft_given = {**args.raft_given, "loglevel": args.loglevel}
+    elif not args.ensemble:
+        args.nid = args.nid or getattr(args, "raft_default_id", None)
     if args.addr is None and not args.ensemble:  # a member of a cluster must say where it is
-        args.addr = LOCAL_ADDRESS
+        args.addr = read_address(getattr(args, "raft_default_address", None) or LOCAL_ADDRESS)
     if args.addr is None:
         raise ConfigError(f"give the node an address, as in -a {LOCAL_ADDRESS}")
+    if port is not None:
+        host = "" if isinstance(args.addr, GuessedAddress) else args.addr.rpartition(":")[0]
+        args.addr = read_address(f"{host}:{port}")
     args.ensemble_map = parse_ensemble(args.ensemble)
     if args.nid in (None, "HOSTNAME"):
         default = socket.gethostname() if args.nid else args.addr
@@ -327,7 +335,26 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
     directives.check_folder(file, settings)
     directives.warn_of_redis_data(file, settings)
     args.raft_redis_files = file.redis_files()
+    for variable, names_set in VARIABLES.items():
+        if variable in os.environ and any(map(file.values.get, names_set)):
+            file.warnings.append(f"the file overrides {variable}; remove one of them")
     return settings, file.warnings
+
+
+def _add_variables(args: argparse.Namespace) -> tuple[int | None, list[str]]:
+    """Store the environment's settings as flags. Returns its port, if any, and warnings."""
+    if is_under_dev():  # they may describe a real node, whose cluster ours must not join
+        given = environment.given_in(os.environ)
+        return None, [f"`dev` ignores {variable}; give its flag instead" for variable in given]
+
+    flags = [*args.raft_given, *(() if args.raft_config is None else ["raft_config"])]
+    values = environment.read_variables(os.environ, flags)
+    port = values.pop("port", None)
+    if port is not None and "addr" in values and parse_address(values["addr"]).port != port:
+        raise ConfigError("PYRAFT_FAST_ADDRESS has another port than PYRAFT_FAST_PORT; unset that")
+    _put(args, values)
+    args.raft_given = {**args.raft_given, **values}
+    return port, environment.misspelt_in(os.environ)
 
 
 def _put(args: argparse.Namespace, values: Mapping[str, Any]) -> None:
@@ -430,13 +457,19 @@ def settings_of(args: argparse.Namespace) -> dict[str, Any]:
     return given
 
 
+def _is_described() -> bool:
+    """Whether our own environment variables say which node this is."""
+    names_set = {environment.VARIABLES[name] for name in environment.given_in(os.environ)}
+    return not names_set.isdisjoint(("addr", "port", "raft_config"))
+
+
 def _flags_in(variable: str) -> list[str]:
     """Read a node's flags from an environment variable. Raises ConfigError if it has none."""
     try:
         flags = shlex.split(os.environ.get(variable, ""))
     except ValueError as error:
         raise ConfigError(f"{variable} in the environment cannot be read: {error}") from None
-    if not flags:
+    if not flags and not _is_described():
         raise ConfigError(
             f"the environment does not say which node this is: start the program with the node's "
             f'flags in {variable}, as in {variable}="-i 1 -a 127.0.0.1:5010"'
@@ -478,7 +511,7 @@ def make_default_node(
         args = parse_default_args(copy.deepcopy(parser), flags)  # it adds our flags to the parser
         return node_of(args, machines, leader_tasks, handlers)
 
-    if os.environ.get(variable, "").strip():
+    if os.environ.get(variable, "").strip() or _is_described():
         node = build()
     else:
         node = DeferredNode(build, machines=machines, leader_tasks=leader_tasks, handlers=handlers)

@@ -101,9 +101,18 @@ def test_data_in_both_folders_need_a_flag(
     assert f"{tmp_path}/volume" in check([*words, "--dir", f"{tmp_path}/volume"], tmp_path)
 
 
-def test_another_container_with_the_same_volume_is_the_same_node() -> None:
-    words = json.loads(dict(steps())["CMD"])
-    assert words[words.index("-i") + 1] == "1"
+def test_another_container_with_the_same_volume_is_the_same_node(tmp_path: Path) -> None:
+    words = through_entrypoint(json.loads(dict(steps())["CMD"]), tmp_path)
+    assert "ok: node 1 at " in check(words, tmp_path)
+
+
+def test_variables_override_the_default_command(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    words = through_entrypoint(json.loads(dict(steps())["CMD"]), tmp_path)
+    monkeypatch.setenv("PYRAFT_FAST_ADDRESS", "127.0.0.1:5020")
+    monkeypatch.setenv("PYRAFT_FAST_MEMBERS", "127.0.0.1:5010")
+    assert "ok: node 127.0.0.1:5020 at 127.0.0.1:5020" in check(words, tmp_path)
 
 
 def test_copied_files_are_not_hidden_by_dockerignore() -> None:

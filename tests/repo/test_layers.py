@@ -58,14 +58,15 @@ LAYERS: dict[str, set[str]] = {
     "storage": {"_storage"},
     "_legacy": set(),
     "_tools": set(),
-    "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
+    "_tools.bench": {"__init__", "_config", "_config.files", "raft"},  # runs real programs
     "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"}
     | {"_consensus", "_calling.snapshots", "_storage", "machines"},
     "_tools.data": SERVER
     | {"_calling.snapshots", "machines"}
     | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},
     "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
-    "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"},
+    "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"}
+    | {"_config.files"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
     | {"_calling", "_calling.snapshots", "log", "machines", "node", "worker"},

@@ -124,8 +124,8 @@ def read_configuration(
         del values["fsync"]
         found.others.append(found.lines["fsync"])
 
-    found.overridden = _take_overridden(values, flags)
     values.setdefault("protected", True)
+    found.overridden = _take_overridden(values, flags)
     _choose_address(found, flags)
     _warn_of_ignored(found)
     return found
@@ -258,18 +258,24 @@ def _read(directive: Directive, name: str, folder: str) -> Any:
     if name == "load" or (setting is not None and setting.value == "FILE"):
         text = text and directive.locate(text, folder)
 
+    try:
+        return read_value(name, text)
+    except ConfigError as error:
+        raise directive.error(f"{directive.name}: {error}") from None
+
+
+def read_value(name: str, text: str) -> Any:
+    """Check a text by the rule of its flag. `name` is as in `OWN`. Raises ConfigError."""
     rules: dict[str, Callable[[str], Any]] = {
         "port": number(0, 65534, "a port"),
         "loglevel": one_of(*log_level.LEVELS),
     }
-    try:
-        if setting is None:
-            return rules.get(name, str)(text)
-        if not setting.value:  # the flag is a switch
-            return one_of("yes", "no")(text) == "yes"
-        value = setting.read(text)
-    except ConfigError as error:
-        raise directive.error(f"{directive.name}: {error}") from None
+    setting = SETTINGS.get(name)
+    if setting is None:
+        return rules.get(name, str)(text)
+    if not setting.value:  # the flag is a switch
+        return one_of("yes", "no")(text) == "yes"
+    value = setting.read(text)
     return text if name == "ensemble" else value  # the caller parses members, as it does for -e
 
 

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from pyraft_fast._config.files.environment import SECRETS, VARIABLES
 from pyraft_fast._tools.bench.protocols import LOOPBACK, TIMEOUT_SECONDS
 
 TAIL_CHARACTERS: Final = 300
@@ -32,6 +33,8 @@ class Process:
     ) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self._output = folder / "output.txt"
+        # On a node's host, our variables would lead these servers into its cluster.
+        inherited = {name: os.environ[name] for name in os.environ.keys() - {*VARIABLES, *SECRETS}}
         with self._output.open("ab") as output:
             self._popen = subprocess.Popen(
                 line,
@@ -39,7 +42,7 @@ class Process:
                 stdin=subprocess.PIPE if is_interactive else subprocess.DEVNULL,
                 stdout=subprocess.PIPE if is_interactive else output,
                 stderr=output,
-                env={**os.environ, **env},
+                env={**inherited, **env},
                 start_new_session=True,  # we handle Ctrl-C, and stop it ourselves
             )
 
