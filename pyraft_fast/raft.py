@@ -116,7 +116,7 @@ SECTIONS = {
     "the node and its cluster": ("-i", "-a", "-e", "-o", "-l", "--dir", "--bind", "--expect",
                                  "--observer", "--drill", "--dedicated", "--replace-", "--config"),
     "consistency and timing": ("--reads", "--fsync", "--digests", "--heartbeat-", "--election-",
-                               "--log-max"),
+                               "--log-max", "--history"),
     "clients and memory": ("--timeout", "--max", "--client-", "--proto-", "--notify-",
                            "--databases", "--sentinel-"),
     "logging and monitoring": ("-log", "--http", "--slowlog-", "--latency-"),

@@ -16,8 +16,8 @@ from pyraft_fast._commands.words import Words
 WITH_SPACE: Final = frozenset({"help", "info", "log", "node", "snapshot", "transfer"})
 WITH_DOT: Final = frozenset(
     {
-        "accept", "backup", "clock", "end", "entries", "evict", "groups", "repair", "state",
-        "timer", "timers", "upgrade", "versions",
+        "accept", "backup", "clock", "end", "entries", "evict", "groups", "purge", "repair",
+        "state", "timer", "timers", "upgrade", "versions",
     }
 )  # fmt: skip
 

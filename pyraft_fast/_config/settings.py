@@ -444,6 +444,13 @@ class Settings:
         lambda count: str(count or common.CONF_LOG_MAX),
         changes=True,
     )
+    history_seconds: int = _setting(
+        "--history SECONDS",
+        "keep old snapshots and log, so that `restore` can go back this far; 0 keeps none",
+        number(0, 2**31 - 1, "seconds"),
+        "raft-history",
+        default=3600,
+    )
     password: str | None = _setting(
         "--requirepass PASSWORD",
         "password that clients must give; visible in ps, so prefer the next flag",
@@ -885,6 +892,11 @@ class Settings:
     def others(self) -> list[tuple[str, str]]:
         """The other listed members, as (nid or "", "host:port")."""
         return listed_members(self.ensemble or {})
+
+    @property
+    def undo_seconds(self) -> int:
+        """`history_seconds`, or 0 with groups, from whose files nothing can be restored."""
+        return 0 if self.group_count > 1 or self.group_number is not None else self.history_seconds
 
     @property
     def clients_allowed(self) -> int:

@@ -4,6 +4,9 @@ Old log can be deleted once a snapshot covers it, but that snapshot needs space 
 size of the newest one plus the log after it. The log leaves that much free. Well before space runs
 out, the node deletes older snapshots and the log kept for slow peers, and requests a snapshot.
 
+The history counts as free space in all of this, since it goes first. It may take half of what is
+free beyond the point at which space counts as short.
+
 If the log runs out of space anyway, it waits for any snapshot in progress, and a little longer in
 case an operator frees space. A leader hands over in the meantime. After that the node stops with
 advice. Its files are intact, and it can be restarted once there is space.
@@ -17,12 +20,14 @@ import logging
 from typing import Final, NamedTuple, Protocol
 
 from pyraft_fast._base.limits import MIB, SNAPSHOTS_KEPT
+from pyraft_fast._consensus.history_keeper import HistoryKeeper
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.throttled_log import ThrottledLog
-from pyraft_fast._consensus.transport.snapshots import SnapshotFile
+from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotReceiver
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk, opened
+from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk
+from pyraft_fast._storage.history import retired_files
 from pyraft_fast.errors import RaftException, StorageError
 
 TAIL_BYTES: Final = 64 * MIB  # log kept for lagging peers although a snapshot covers it
@@ -32,16 +37,22 @@ SHORT_SHARE: Final = 4  # space is short if under 1/4 is free after the next sna
 GAIN_SHARE: Final = 16  # a snapshot is worthwhile if it frees 1/16 of the space
 TRY_SECONDS: Final = 5.0  # how long the log yields all space to a snapshot that may not fit
 WAIT_SECONDS: Final = 15.0  # how long to wait for space if no snapshot is in progress
+HISTORY_SHARE: Final = 2  # the history takes at most 1/2 of the space that nothing else needs
+IDLE_SECONDS: Final = 10.0  # between checks while nothing is written, so that the history expires
 WARN_SECONDS: Final = 600.0  # between warnings
 
 
 class DiskUsage(NamedTuple):
-    """Sizes in bytes: free space, the newest snapshot, the one being written, and the others."""
+    """Sizes in bytes: free space, the newest snapshot, the one being written, and the others.
+
+    `free` includes what the `history` takes.
+    """
 
     free: int
     newest: int
     written: int
     others: int
+    history: int = 0
 
 
 class RoomHost(Protocol):
@@ -49,6 +60,8 @@ class RoomHost(Protocol):
 
     raft: Raft
     snapshot: SnapshotFile | None
+    history: HistoryKeeper
+    receiver: SnapshotReceiver
 
     @property
     def is_published(self) -> bool: ...
@@ -71,8 +84,10 @@ class DiskSpace:
         self._found = DiskUsage(ENDLESS_BYTES, 0, 0, 0)
         self._is_measuring = False
         self._measured_at = -1  # the last log index at the previous check
+        self._due_at = 0.0  # the time of the next check, even if there are no writes
         self._is_full = False  # the log has run out of space since that check
         self._is_short = False
+        self._has_yielded = False  # the history was given up for the log since that check
         self._throttled_log = ThrottledLog(driver.log, WARN_SECONDS)
         self._asked: dict[int, float] = {}  # time of the first snapshot request, by log start
         self._full_at = -1  # index at which the log found no room
@@ -107,11 +122,15 @@ class DiskSpace:
         """Whether the log has found no room, and has not grown since."""
         return self._wal.last == self._full_at
 
-    def check(self) -> None:
+    def check(self, is_due: bool = False) -> None:
         """Measure free space in a thread, and reclaim some if it is running short."""
         is_news = self._is_short or self._is_full or self._wal.last != self._measured_at
-        if is_news and not self._is_measuring:
+        now = self._loop.time()
+        if is_due:
+            self._due_at = now
+        if (is_news or now >= self._due_at) and not self._is_measuring:
             self._is_measuring = True
+            self._due_at = now + IDLE_SECONDS
             self._measured_at = self._wal.last
             snapshot = self._driver.snapshot
             path = "" if snapshot is None else snapshot.path
@@ -129,13 +148,17 @@ class DiskSpace:
         self._is_measuring = False
         if job.cancelled() or job.exception() is not None:
             return  # the log writer will notice a broken disk
-        free, newest, written, others = self._found = job.result()
+        free, newest, written, others, _ = self._found = job.result()
         is_full, self._is_full = self._is_full, False
+        self._has_yielded = is_full
         snapshot = self._driver.snapshot
         first = 1 if snapshot is None else snapshot.index + 1  # the first entry not in it
         behind = self._wal.bytes_from(first)
         need = newest + behind
         self._is_short = is_full or free < need + self._usable // SHORT_SHARE
+        spare = free - need - self._usable // SHORT_SHARE
+        is_needed = self._is_short or self._driver.receiver.lacks_room
+        self._driver.history.trim(0 if is_needed else spare // HISTORY_SHARE)
         if written:
             self._wal.leave(max(need - written, 0))
         elif free >= need:
@@ -160,6 +183,11 @@ class DiskSpace:
     def full(self, error: StorageError) -> StorageError | None:
         """Handle a full disk. Returns None to retry shortly, or the error to stop with."""
         now = self._loop.time()
+        if self._found.history and not self._has_yielded:
+            # This is no reason to hand over yet, so give the history time to go.
+            self._has_yielded = True
+            self._driver.history.trim(0)
+            return None
         if self._wal.last != self._full_at:  # there was progress since the last time
             self._full_at = self._wal.last
             self._wait_until = now + WAIT_SECONDS
@@ -200,14 +228,16 @@ def _measure(disk: Disk, folder: str, nid: str, newest: str) -> DiskUsage:
     written = sum(max(_size(disk, names.joined(folder, name)), 1) for name in temporary)
     paths = [names.joined(folder, found.name) for found in names.snapshots(listed, nid)]
     others = sum(_size(disk, path) for path in paths if path != newest)
-    return DiskUsage(disk.free_bytes(folder), _size(disk, newest) if newest else 0, written, others)
+    retired = [names.joined(folder, file.name) for file in retired_files(listed, nid)]
+    history = sum(_size(disk, path) for path in retired)
+    free = disk.free_bytes(folder) + history
+    return DiskUsage(free, _size(disk, newest) if newest else 0, written, others, history)
 
 
 def _size(disk: Disk, path: str) -> int:
     """Length of a file, 0 for one that is gone. Raises OSError."""
     try:
-        with opened(disk, path) as fd:
-            return disk.size(fd)
+        return disk.stat(path).size_bytes
     except FileNotFoundError:
         return 0
 

@@ -31,7 +31,7 @@ cdef class Driver:
     cdef public Publisher publisher
     cdef public ClusterClock clock
     cdef public object system, snapshot, sender, receiver, snapshot_fetcher, log_export, readiness
-    cdef public object rollback_detector, disk_space
+    cdef public object rollback_detector, disk_space, history
     cdef public dict callers
     cdef public BatchIntake intake
     cdef public Transfers transfers

@@ -27,6 +27,7 @@ from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._consensus.distance_watch import DistanceWatch
 from pyraft_fast._consensus.event_loop import poller_of
+from pyraft_fast._consensus.history_keeper import HistoryKeeper
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, write_job
@@ -103,6 +104,7 @@ class DriverParts(NamedTuple):
     mailbox: Mailbox
     clock: ClusterClock
     system: System
+    history: HistoryKeeper
 
 
 class Driver:
@@ -118,6 +120,7 @@ class Driver:
         self.clock = parts.clock
         self.system = parts.system
         self.snapshot = parts.snapshot
+        self.history = parts.history
         self._damaged = ""  # the snapshot's path, if it turned out to be damaged
         self._wal = parts.wal
         self._hard = parts.hard
@@ -615,11 +618,14 @@ class Driver:
             self.disk_space.snapshot_taken(index)
         self.drop_old_files()
 
-    def drop_old_files(self) -> None:
-        """Delete what the newest snapshot replaces: older ones, and all but a tail of the log."""
+    def drop_old_files(self, purged: int = 0) -> None:
+        """Retire what the newest snapshot replaces: older ones, and all but a tail of the log.
+
+        The entries up to `purged` stay only for a reader that needs them now.
+        """
         snapshot = self.snapshot
         if snapshot is not None and snapshot.path != self._damaged:
-            self.raft.compact(self._keep_from(snapshot.index) - 1)
+            self.raft.compact(self._keep_from(snapshot.index, purged) - 1)
             self.disk.compact(self.raft.log.first)  # the core may not have heard of the commit
             self._end_useless_transfers()
         self._prune()
@@ -638,7 +644,9 @@ class Driver:
 
     def _prune(self) -> None:
         kept = self.disk_space.snapshots_kept
-        self.receiver.prune(kept, self.publisher.named, self.snapshot_place().path)
+        self.receiver.prune(
+            kept, self.history.files, self.publisher.named, self.snapshot_place().path
+        )
 
     @property
     def is_published(self) -> bool:
@@ -654,12 +662,14 @@ class Driver:
         is_old = self.snapshot is not None and index < self.snapshot.index
         return not is_old and self.raft.log.term(index) == term
 
-    def _keep_from(self, index: int) -> int:
+    def _keep_from(self, index: int, purged: int) -> int:
         """The first entry to keep for peers that lag a little or are receiving a snapshot."""
         wal = self._wal
         disk_space = self.disk_space
         lowest = max(
-            index + 1 - thresholds.tail_entries, wal.begin_of_last(disk_space.tail_bytes, index)
+            index + 1 - thresholds.tail_entries,
+            wal.begin_of_last(disk_space.tail_bytes, index),
+            purged + 1,
         )
         floor = wal.begin_of_last(disk_space.tail_bytes_max, index)
         for nid, progress in self.raft.progress.items():

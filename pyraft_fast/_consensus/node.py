@@ -23,6 +23,7 @@ from pyraft_fast._consensus.call_watch import CallWatch
 from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._consensus.driver import Driver, DriverParts
 from pyraft_fast._consensus.event_loop import poller_of
+from pyraft_fast._consensus.history_keeper import HistoryKeeper, history_files
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.file_watch import FileWatch
 from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
@@ -38,6 +39,7 @@ from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.parent import ParentPipe, proposal_of
 from pyraft_fast._consensus.promise_file import PromiseFile
 from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, SnapshotPlace
+from pyraft_fast._consensus.purge import FilePurge
 from pyraft_fast._consensus.status import status_of
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._consensus.tasks import spawn
@@ -114,6 +116,7 @@ class ConsensusNode:
         self._applied: int | None = None
         self._driver: Driver | None = None
         self._control: Control | None = None  # set along with the driver
+        self._purge: FilePurge | None = None  # likewise
         self._joiner: Joiner | None = None
         self._founding_backup = ""  # the backup on which this process has seen its cluster founded
         self._founders: tuple[str, ...] = ()  # and the nodes that took part
@@ -143,7 +146,7 @@ class ConsensusNode:
         self._spawn(self._start())
 
     async def _start(self) -> None:
-        settings, disk = self._settings, self._system.disk
+        settings, system, disk = self._settings, self._system, self._system.disk
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(None, recovery.discard_blank_log, settings, disk)
         found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
@@ -152,7 +155,7 @@ class ConsensusNode:
             found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
         start = rollback_detector.number_of_start(self._system.wall_ms(), self._rng)
         recovered = await loop.run_in_executor(
-            None, recovery.open_log, settings, disk, found, start
+            None, recovery.open_log, settings, disk, found, start, history_files(settings, system)
         )
         promises = await loop.run_in_executor(
             None,
@@ -275,6 +278,7 @@ class ConsensusNode:
             self._mailbox,
             ClusterClock(raft, settings.folder, settings.nid, identity.cluster, self._system),
             self._system,
+            HistoryKeeper(settings, self._system, recovered.wal, self._pool, self.log),
         )
         if self._joiner is None:
             self._report_ready(
@@ -282,6 +286,7 @@ class ConsensusNode:
             )
         self._joiner = None
         driver = Driver(self, self._parent, parts)
+        self._purge = FilePurge(driver, recovered.wal, settings, self._pool)
         self._drive(driver)
         self.log(
             logging.INFO,
@@ -329,7 +334,12 @@ class ConsensusNode:
             case _ if driver is not None:
                 self._handle_as_member(driver, message)
             case (
-                pipe.ChangeRequest() | pipe.TransferRequest() | pipe.EntriesRequest() | pipe.Leave()
+                pipe.ChangeRequest()
+                | pipe.TransferRequest()
+                | pipe.EntriesRequest()
+                | pipe.Leave()
+                | pipe.CutRequest()
+                | pipe.DropRequest()
             ):
                 self._parent.done(message.request_id, ClusterDown("this node has no cluster yet"))
 
@@ -356,6 +366,10 @@ class ConsensusNode:
                 self._answer_later(request_id, control.change(op, nid, addr))
             case pipe.TransferRequest(request_id, nid) if control is not None:
                 self._answer_later(request_id, control.transfer(nid))
+            case pipe.CutRequest(request_id) if self._purge is not None:
+                self._answer_later(request_id, self._purge.cut())
+            case pipe.DropRequest(request_id, last) if self._purge is not None:
+                self._answer_later(request_id, self._purge.drop(last))
             case pipe.Leave(request_id, hands_over):
                 driver.wake()  # empty the mailbox first
                 self._answer_later(request_id, self._leave(hands_over))
@@ -399,11 +413,11 @@ class ConsensusNode:
         if self._call_watch is not None:
             self._call_watch.serving_died()
 
-    def _answer_later(self, request_id: int, work: Coroutine[Any, Any, None]) -> None:
+    def _answer_later(self, request_id: int, work: Coroutine[Any, Any, object]) -> None:
         async def answer() -> None:
             try:
-                await work
-                self._parent.done(request_id, True)
+                value = await work
+                self._parent.done(request_id, True if value is None else value)
             except RaftException as error:
                 self._parent.done(request_id, error)
 

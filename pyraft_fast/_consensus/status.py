@@ -41,6 +41,7 @@ def status_of(
         "learners": [member.nid for member in membership.learners],
         "peers": _peers(driver, me, is_up),
         "fsync": fsync,
+        "history": driver.history.describe(),
         "is_disk_full": driver.disk_space.holds_up_log,
         "lacks_room": driver.receiver.lacks_room,
         "sending": driver.sender.describe(),

@@ -158,6 +158,19 @@ class EntriesRequest(ToConsensus):
     index: Unsigned
 
 
+class CutRequest(ToConsensus):
+    """Begin a new segment for a purge. The answer is the last entry before it."""
+
+    request_id: Unsigned
+
+
+class DropRequest(ToConsensus):
+    """Delete the files before the cut after entry `last`. The answer says whether they are gone."""
+
+    request_id: Unsigned
+    last: Unsigned
+
+
 class StatusRequest(ToConsensus):
     """Request the figures for INFO."""
 
@@ -272,6 +285,8 @@ _TYPES: Final[dict[int, type[Message]]] = {
     15: BatchToExecute,
     16: ExecutedBatch,
     20: EntriesRequest,
+    21: CutRequest,
+    22: DropRequest,
     33: Ready,
     34: RoleStatus,
     35: Resend,

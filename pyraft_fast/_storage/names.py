@@ -11,6 +11,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>_<index>_<term>_<bytes>.part             a snapshot being received
     raft_<nid>.load                                    the backup that a new cluster starts from
     raft_<nid>.restore                                 which backup `restore` put there
+    raft_<nid>_....history                             a file for restores; see `history`
     raft_<nid>....kept                                 a file that was in the way, and is not used
     raft_<nid>.lock                                    locked while the node runs
     raft_<nid>.manifest                                which segment is the newest

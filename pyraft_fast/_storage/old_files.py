@@ -1,4 +1,4 @@
-"""A queue of obsolete files to delete.
+"""A queue of obsolete segments to delete, or to move into the history.
 
 A deletion takes milliseconds on a busy disk, so it is kept off the write path. Files are deleted
 oldest first, and the folder is synced after each one. A power failure therefore never leaves a gap
@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 from pyraft_fast._storage.disk import Disk, failed
+from pyraft_fast._storage.history import Contents, HistoryFiles
 
 
 class OldFiles:
@@ -20,12 +21,17 @@ class OldFiles:
     def __init__(self, disk: Disk, sync_folder: Callable[[], None]) -> None:
         self._disk = disk
         self._sync_folder = sync_folder
-        self._paths: deque[str] = deque()
+        self._paths: deque[tuple[str, Contents | None]] = deque()
+        self._history: HistoryFiles | None = None
         self._deleting = threading.Lock()
 
-    def add(self, paths: Iterable[str]) -> None:
-        """Queue files, which must be newer than those already queued."""
-        self._paths.extend(paths)
+    def retire_into(self, history: HistoryFiles) -> None:
+        """From now on, move the files whose contents are known into `history`."""
+        self._history = history
+
+    def add(self, path: str, contents: Contents | None) -> None:
+        """Queue a file, which must be newer than those already queued."""
+        self._paths.append((path, contents))
 
     @property
     def are_there(self) -> bool:
@@ -36,9 +42,12 @@ class OldFiles:
         """Delete all queued files. On StorageError, the remaining ones stay queued."""
         with self._deleting:
             while self._paths:
-                path = self._paths[0]
+                path, contents = self._paths[0]
                 try:
-                    self._disk.unlink(path)
+                    if self._history is None or contents is None:
+                        self._disk.unlink(path)
+                    else:
+                        self._history.retire(path, contents)
                 except FileNotFoundError:
                     pass  # another program was quicker
                 except OSError as error:

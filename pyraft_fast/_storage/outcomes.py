@@ -5,7 +5,8 @@ node's incarnation, so records that outlive their log do not count. A node can d
 files: a damaged or missing record only leaves its entries unchecked.
 
 Records are appended to one file. It replaces the previous file once the log has dropped all entries
-of that one, so whatever a restore or an archive can still get from the log has its outcomes.
+of that one, so whatever a restore or an archive can still get from the log has its outcomes. The
+replaced file follows those entries into the history.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OS_DISK, Disk, opened, read_exactly, read_file, write_all
+from pyraft_fast._storage.history import OUTCOMES, Contents, HistoryFiles, retired_files
 
 BODY: Final = struct.Struct("<5Q")
 CHECK_BYTES: Final = 4
@@ -85,6 +87,7 @@ class OutcomeFiles:
 
     def __init__(self, folder: str, nid: str, incarnation: int, disk: Disk = OS_DISK) -> None:
         self._folder = folder
+        self._nid = nid
         self.path, self._previous = (
             names.joined(folder, name) for name in names.outcome_names(nid)
         )
@@ -99,6 +102,14 @@ class OutcomeFiles:
         for path in (self._previous, self.path):
             with contextlib.suppress(FileNotFoundError):
                 yield from decode_outcomes(read_file(self._disk, path), self._salt, behind)
+
+    def read_history(self, behind: int) -> Iterator[OutcomeRecord]:
+        """Like `read`, for the older records that only a restore needs."""
+        for file in retired_files(self._disk.listdir(self._folder), self._nid, OUTCOMES):
+            if file.contents.last > behind:
+                with contextlib.suppress(FileNotFoundError):
+                    data = read_file(self._disk, names.joined(self._folder, file.name))
+                    yield from decode_outcomes(data, self._salt, behind)
 
     def read_range(self, first: int, last: int) -> Iterator[OutcomeRecord]:
         """Like `read`, but it reads only the part of each file that has these entries.
@@ -159,8 +170,10 @@ class OutcomeFiles:
         if is_new:
             self._disk.fsync_dir(self._folder)
 
-    def rotate(self) -> None:
-        """Drop the previous file, and let the current one take its place."""
+    def rotate(self, history: HistoryFiles | None = None) -> None:
+        """Drop the previous file or move it into `history`. The current one takes its place."""
+        if history is not None and (last := self.previous_index()):
+            history.retire(self._previous, Contents(OUTCOMES, 1, last))
         self.close()
         self._is_new = True
         with contextlib.suppress(FileNotFoundError):

@@ -182,7 +182,7 @@ def find_segments(disk: Disk, folder: str, nid: str, is_strict: bool = True) -> 
     found = []
     for each in names.segments(list_folder(disk, folder), nid):
         try:
-            found.append(_read_head(disk, names.joined(folder, each.name), is_strict))
+            found.append(read_head(disk, names.joined(folder, each.name), is_strict))
         except DamagedFile:
             if is_strict:
                 raise
@@ -205,7 +205,8 @@ def find_segments(disk: Disk, folder: str, nid: str, is_strict: bool = True) -> 
     return found
 
 
-def _read_head(disk: Disk, path: str, is_strict: bool) -> Segment:
+def read_head(disk: Disk, path: str, is_strict: bool) -> Segment:
+    """Read a segment's header. Raises like `find_segments`."""
     with failing("read", path), opened(disk, path) as fd:
         data = read_exactly(disk, fd, _HEAD_BYTES_MAX, 0)
         size = disk.size(fd)

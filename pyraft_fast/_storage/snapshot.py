@@ -52,6 +52,7 @@ from pyraft_fast._storage.disk import (
     too_new,
     write_all,
 )
+from pyraft_fast._storage.history import SNAPSHOT, Contents, HistoryFiles
 from pyraft_fast._storage.parts import Item as Item
 from pyraft_fast._storage.parts import PartJoiner
 from pyraft_fast.errors import (
@@ -360,10 +361,12 @@ def prune(
     besides: Collection[str] = (),
     kept: int = SNAPSHOTS_KEPT,
     disk: Disk = OS_DISK,
+    history: HistoryFiles | None = None,
 ) -> list[str]:
     """Delete all but the newest `kept` snapshots, and obsolete partial ones.
 
-    Paths in `besides` are always kept. Returns the deleted paths. Raises StorageError.
+    Paths in `besides` are always kept. Whole snapshots move into `history`, if that is given.
+    Returns the paths that are gone. Raises StorageError.
     """
     listed = list_folder(disk, folder)
     known = names.snapshots(listed, nid)
@@ -373,8 +376,12 @@ def prune(
     stay = {os.path.basename(path) for path in besides}
     gone = [names.joined(folder, name) for name in old if name not in stay]
     for path in gone:
+        whole = names.parse_snapshot(os.path.basename(path))
         try:
-            disk.unlink(path)
+            if history is None or whole is None:
+                disk.unlink(path)
+            else:
+                history.retire(path, Contents(SNAPSHOT, 1, whole.index, whole.epoch_seconds))
         except FileNotFoundError:
             pass  # another program was quicker
         except OSError as error:

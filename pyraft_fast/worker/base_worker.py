@@ -17,6 +17,7 @@ from pyraft_fast._commands.admin import (
     copies,
     info,
     memory,
+    purge,
     raft_control,
     sentinel,
     timers,
@@ -126,6 +127,7 @@ class BaseWorker(Worker):
             raft_control,
             sentinel,
             timers,
+            purge,
         ):
             self.handler.update(module.COMMANDS.table())
         self.handler.update(COMMANDS.table())

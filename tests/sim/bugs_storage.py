@@ -135,7 +135,7 @@ SNAPSHOTS: Final[list[Bug]] = [
         "entries go that no snapshot holds",
         (
             "_consensus.driver:Driver.drop_old_files",
-            "self._keep_from(snapshot.index) - 1",
+            "self._keep_from(snapshot.index, purged) - 1",
             "self.raft.log.stable",
         ),
         seeds=300,

@@ -418,7 +418,7 @@ class Machine:
             "overwrite_peer": self.overwrites, "observer": self.observes,
             "replace_after_seconds": simulation.replace_after_seconds, "log_max": shape.log_max,
             "digests": shape.digests, "memory_bytes_max": shape.memory_bytes,
-            "eviction": shape.eviction,
+            "eviction": shape.eviction, "history_seconds": simulation.histories.duration_seconds,
             **shape.settings(f"{simulation.seed} {self.nid}", self.starts),
         }  # fmt: skip
         if "priorities" in shape.features:

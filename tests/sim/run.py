@@ -31,6 +31,7 @@ from tests.sim.clients import Clients
 from tests.sim.consumers import Consumers
 from tests.sim.distance import Distance
 from tests.sim.diverging import Diverging
+from tests.sim.histories import Histories
 from tests.sim.kinds import Kinds
 from tests.sim.ledgers import Ledgers
 from tests.sim.lines import Lines
@@ -140,6 +141,7 @@ class Simulation:
         self.diverging = Diverging(self)
         self.progress = Progress(self)
         self.archive = Archive(self)
+        self.histories = Histories(self)
 
     # Tracing
 
@@ -260,6 +262,7 @@ class Simulation:
             if shape.features & features.UPGRADING:  # only a new cluster asks itself
                 self.progress.send(self.leader() or self.machines["1"], "raft.upgrade")
             self.nemesis.begin()
+            self.histories.begin()
             begin = world.now if shape.features else 0.0
             world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
@@ -277,6 +280,7 @@ class Simulation:
                 world.run(world.now + CALM_SECONDS)
             self.kinds.end()
             self._finish()
+            self.histories.check()
             if shape.features:
                 self.progress.trouble_one_node()
                 self.progress.is_on = False

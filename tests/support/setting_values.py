@@ -41,6 +41,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "tls_ciphers": [("DEFAULT:!MEDIUM", "DEFAULT:!MEDIUM")],
     "databases": [("1", 1), ("64", 64)],
     "replace_after_seconds": [("3600", 3600), ("0", 0)],
+    "history_seconds": [("600", 600), ("0", 0)],
     "failover_wait_seconds": [("5", 5), ("0", 0)],
     "read_seconds_max": [("5", 5), ("0", 0)],
     "write_seconds_max": [("5", 5)],

@@ -14,6 +14,8 @@ are:
 - unready: why the node is not ready, or "". Other members have `ready` once they have reported.
 - Snapshots: last_save_seconds (epoch), last_save_duration_seconds, saving, last_save_ok, forks,
   last_fork_us, snapshot_index, log_commands (since the last snapshot), transfers (their progress).
+- History: history_bytes, and the oldest state that a restore reaches, as history_index and
+  history_time (epoch). Both are 0 for the cluster's beginning.
 - Raft: role (leader, follower, candidate, learner, observer, joining or removed), state (one
   letter), term, index (last applied), commit_index, last_index, leader_nid, leader_addr.
 - Security: tls_port, links (how nodes authenticate: "secret", "tls", both or "open"),
@@ -90,6 +92,9 @@ _RAFT_LINES: Final = {
     "applied_index": "index",
     "last_index": "last_index",
     "snapshot_index": "snapshot_index",
+    "history_index": "history_index",
+    "history_time": "history_time",
+    "history_bytes": "history_bytes",
     "cluster_id": "cluster",
     "links": "links",
     "fsync": "fsync",

@@ -316,6 +316,20 @@ class Once:
         for name in names:
             self._expired(name)
 
+    def answers_needed_ms(self, now_ms: int) -> dict[str, int]:
+        """For each stored answer, how much longer its write may be sent again; 0 or less if not.
+
+        We know only the session's expiry, so this is up to a minute too long; see `_record`.
+        """
+        deadlines = self._sessions.deadlines
+        return {name: deadlines.get(name, 0) - KNOWN_MS - now_ms for name in list(self._answers)}
+
+    def drop_unneeded_answers(self, now_ms: int) -> None:
+        """Forget the answers to writes whose deadlines have passed. Their numbers stay used."""
+        for name, needed_ms in self.answers_needed_ms(now_ms).items():
+            if needed_ms <= 0:
+                self._expired(name)
+
     def _expired(self, name: str) -> None:
         self._answers.pop(name, None)
         self._hashes.pop(name, None)

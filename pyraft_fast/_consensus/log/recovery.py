@@ -22,6 +22,7 @@ from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
 from pyraft_fast._storage.disk import Disk, failing, list_folder
+from pyraft_fast._storage.history import HistoryFiles, delete_history
 from pyraft_fast._storage.manifest import check_log_end, remains
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segments import is_blank
@@ -116,7 +117,11 @@ def is_restored(settings: Settings, disk: Disk) -> bool:
 
 
 def open_log(
-    settings: Settings, disk: Disk, found: FolderContents, start: int = 1
+    settings: Settings,
+    disk: Disk,
+    found: FolderContents,
+    start: int = 1,
+    history: HistoryFiles | None = None,
 ) -> RecoveredState:
     """Recover a node that has a log.
 
@@ -141,7 +146,7 @@ def open_log(
     if snapshot is not None and snapshot.membership:
         membership = Membership.decode(snapshot.membership)
     if not found.warnings:  # if some are damaged, the newest may not be the ones to keep
-        warnings += _prune(settings, disk)
+        warnings += _prune(settings, disk, history)
     _forget_backup(settings, disk)
     return RecoveredState(
         wal,
@@ -157,10 +162,10 @@ def open_log(
     )
 
 
-def _prune(settings: Settings, disk: Disk) -> list[str]:
-    """Delete old snapshots. Every crash may leave one behind, and a node may crash often."""
+def _prune(settings: Settings, disk: Disk, history: HistoryFiles | None) -> list[str]:
+    """Retire old snapshots. Every crash may leave one behind, and a node may crash often."""
     try:
-        snapshots.prune(settings.folder, settings.nid, disk=disk)
+        snapshots.prune(settings.folder, settings.nid, disk=disk, history=history)
     except StorageError as error:
         return [f"could not delete older snapshots: {error}"]
     return []
@@ -174,7 +179,11 @@ def _forget_backup(settings: Settings, disk: Disk) -> None:
 
 
 def _set_aside(settings: Settings, disk: Disk) -> None:
-    """Rename snapshots that predate this node's cluster. Raises StorageError."""
+    """Rename snapshots that predate this node's cluster, and delete their history.
+
+    Raises StorageError.
+    """
+    delete_history(disk, settings.folder, settings.nid)
     with failing("set aside the snapshots in", settings.folder):
         for found in names.snapshots(disk.listdir(settings.folder), settings.nid):
             path = names.joined(settings.folder, found.name)

@@ -14,11 +14,11 @@ not interpret entries or snapshots, and the caller decides when to sync. Its rul
   elected when the disk has no space for another segment.
 
 One writer at a time may call `append`, `stage`, `mark_written`, `lost`, `sync`, `seal`, `reset`,
-`compact`, `rewrite_missing` and `close`. One background thread, which may be the writer, calls
-`prepare_next` and `delete_old`. Any thread may use `read`, `first`, `last` and `wants_upkeep`. A
-lock guards the table of positions and segments. Readers hold it while they read. The writer never
-holds it during I/O, so readers wait microseconds at most. Adding a position moves no other,
-and needs no lock.
+`begin_segment`, `compact`, `rewrite_missing` and `close`. One background thread, which may be the
+writer, calls `prepare_next`. Any thread may use `read`, `first`, `last`, `delete_old` and
+`wants_upkeep`. A lock guards the table of positions and segments. Readers hold it while they read.
+The writer never holds it during I/O, so readers wait microseconds at most. Adding a position moves
+no other, and needs no lock.
 """
 
 from __future__ import annotations
@@ -48,6 +48,7 @@ from pyraft_fast._storage.disk import (
     write_all,
     write_zeros,
 )
+from pyraft_fast._storage.history import SEGMENT, Contents, HistoryFiles
 from pyraft_fast._storage.manifest import lost_tail, synced_offset
 from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.reader import OpenSegment, read_entries
@@ -354,7 +355,7 @@ class Wal:
         self._last_term = term
         with self._lock:
             self._positions.restart(index + 1)
-        self._drop_oldest(len(self._files) - 1)
+        self._drop_oldest(len(self._files) - 1, is_history=False)  # a gap follows them
         self._old.delete_all()
 
     def compact(self, keep_from: int) -> int:
@@ -374,8 +375,40 @@ class Wal:
                 count += 1
         if count:
             self.sync()  # entries that overwrote those in these segments must be durable first
-        self._drop_oldest(count)
+        self._drop_oldest(count, is_history=True)
         return count
+
+    def retire_into(self, history: HistoryFiles) -> None:
+        """From now on, keep the segments that `compact` drops in `history`."""
+        self._old.retire_into(history)
+
+    def settled_beginning(self) -> tuple[int, int] | None:
+        """The first entry and the sequence of its segment, after a call of `delete_old`.
+
+        Returns None if the log was compacted again or closed. Any thread. Raises StorageError.
+        """
+        self._old.delete_all()
+        with self._lock:
+            if self._old.are_there or not self._files:
+                return None
+            return self._positions.first, self._files[0].head.sequence
+
+    def begin_segment(self) -> int:
+        """Let the next entry be the first of its segment, and return that segment's sequence.
+
+        Writer thread. Raises StorageError.
+        """
+        self._check_alive()
+        end = self._positions.last + 1
+        is_empty = self._positions.first_behind(self._sequence - 1) == end
+        if not (is_empty and self._files[-1].head.first_index == end):
+            self._rotate(end, self._last_term, self._state, [])
+        return self._sequence
+
+    def last_before(self, sequence: int) -> int:
+        """The last entry in front of the segment with this sequence. Any thread."""
+        with self._lock:
+            return self._positions.first_behind(sequence - 1) - 1
 
     def rewrite_missing(self) -> list[str]:
         """Write the segments again that another program has taken away, and return their paths.
@@ -453,7 +486,7 @@ class Wal:
         self._spares.prepare(uncached)
 
     def delete_old(self) -> None:
-        """Delete the files that `compact` has left. One background thread. Raises StorageError."""
+        """Delete the files that `compact` has left. Any thread. Raises StorageError."""
         self._old.delete_all()
 
     def close(self) -> None:
@@ -621,16 +654,18 @@ class Wal:
             name = names.segment_name(self._identity.nid, first_index, sequence)
         return names.joined(self._folder, name)
 
-    def _drop_oldest(self, count: int) -> None:
-        """Close the oldest `count` segments and queue them for deletion."""
+    def _drop_oldest(self, count: int, is_history: bool) -> None:
+        """Close the oldest `count` segments, and queue them for the history or for deletion."""
         with self._lock:
             dropped = self._files[:count]
             self._files = self._files[count:]
             for file in dropped:
-                self._positions.forget_below(self._positions.first_behind(file.head.sequence))
+                first, sequence = self._positions.first, file.head.sequence
+                self._positions.forget_below(self._positions.first_behind(sequence))
+                contents = Contents(SEGMENT, first, self._positions.first - 1, sequence)
+                self._old.add(file.path, contents if is_history else None)
                 with contextlib.suppress(OSError):
                     self._disk.close(file.fd)
-        self._old.add(file.path for file in dropped)
 
     # Reading
 

@@ -32,6 +32,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._storage.disk import FULL, OS_DISK, Disk, failed, failing
+from pyraft_fast._storage.history import HistoryFiles
 from pyraft_fast._storage.snapshot import Meta, PartialSnapshot, prune, verify_snapshot
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 
@@ -359,13 +360,14 @@ class SnapshotReceiver:
         if self._answer is not None and self._answer[0] == nid:
             self._send(nid, [self._answer[1]])
 
-    def prune(self, kept: int, *besides: str) -> None:
-        """Delete all but the newest `kept` snapshots, and older partial ones.
+    def prune(self, kept: int, history: HistoryFiles, *besides: str) -> None:
+        """Retire all but the newest `kept` snapshots, and delete older partial ones.
 
         The paths in `besides` are also kept.
         """
+        nid = self._host.identity.nid
         pruning = asyncio.get_running_loop().run_in_executor(
-            self._pool, prune, self._folder, self._host.identity.nid, besides, kept, self._disk
+            self._pool, prune, self._folder, nid, besides, kept, self._disk, history
         )
         pruning.add_done_callback(self._pruned)
 

@@ -54,6 +54,7 @@ from pyraft_fast._server.upgrades.programs import CURE as EDIT_CURE
 from pyraft_fast._server.upgrades.programs import CannotApply, has_command
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
+from pyraft_fast._storage.history import HistoryFiles
 from pyraft_fast._storage.names import NodeFile, segments
 from pyraft_fast._storage.outcomes import (
     OutcomeFiles,
@@ -99,9 +100,11 @@ class OutcomeLog:
         stall: ApplyStall,
         disk: Disk,
         module_checksums: Callable[[], dict[str, int]],
+        wall_ms: Callable[[], int],
     ) -> None:
         path = NodeFile.MODULES.path(settings.folder, host.nid)
         self._program_files = ProgramFiles(disk, path, module_checksums)
+        self._history = HistoryFiles(disk, settings.folder, host.nid, wall_ms)
         self._disk = disk
         self._host = host
         self._loop = loop
@@ -323,7 +326,7 @@ class OutcomeLog:
             self._append()
 
     def snapshot_taken(self, index: int) -> None:
-        """Drop the records that neither a restart nor a restore can need any more.
+        """Retire the records that no restart can need any more.
 
         There are two files. The current one replaces the previous one when the log has dropped all
         entries of the latter.
@@ -337,7 +340,7 @@ class OutcomeLog:
             # A restore may replay any entry that the log still has, even one before the snapshot.
             dropped_index = min([index, *(segment.first_index - 1 for segment in log)])
             if self._files.previous_index() <= dropped_index:
-                self._files.rotate()
+                self._files.rotate(self._history if self._settings.undo_seconds else None)
         except OSError as error:
             self._warn_of_disk(error)
 

@@ -33,6 +33,7 @@ PARTS_MAX: Final = 64  # of one write
 REQUESTS: Final[dict[str, Any]] = {
     "change": pipe.ChangeRequest, "transfer": pipe.TransferRequest, "status": pipe.StatusRequest,
     "leave": pipe.Leave, "entries": pipe.EntriesRequest,
+    "cut": pipe.CutRequest, "drop": pipe.DropRequest,
 }  # fmt: skip
 
 

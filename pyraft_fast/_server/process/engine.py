@@ -923,6 +923,30 @@ class Engine:
             future, lambda service: future.set(service.shard.outcomes.export(first, last))
         )
 
+    def survey_answers(self) -> Future:
+        """Find out how long stored answers are needed; see `Purge.survey_answers`."""
+        future = Future(("purge",))
+        return self._in_loop_soon(
+            future, lambda service: service.saving.purge.survey_answers(future)
+        )
+
+    def start_purge(self, index: int) -> Future:
+        """Begin to remove from the files what the entries up to `index` have deleted."""
+        future = Future(("purge",))
+
+        def start(service: NodeService) -> None:
+            service.saving.purge.start(index)
+            future.set(True)
+
+        return self._in_loop_soon(future, start)
+
+    def purge_status(self) -> Future:
+        """Return the state of the latest purge, and its step or its error."""
+        future = Future(("purge",))
+        return self._in_loop_soon(
+            future, lambda service: future.set([*service.saving.purge.status])
+        )
+
     def begin_backup(self) -> Future:
         """Start a backup for a client to download. The answer is its name."""
         future = Future(("backup",))

@@ -125,6 +125,7 @@ def _snapshots(service: NodeService) -> dict[str, object]:
     transfers = [*service.status.get("sending", []), service.status.get("receiving")]
     return {
         "transfers": "; ".join(filter(None, transfers)),
+        **service.status.get("history", {}),
         "saving": writer.busy,
         "last_save_seconds": service.saving.seconds,
         "start_seconds": service.born_seconds,

@@ -185,7 +185,14 @@ class Shard:
             on_difference=lambda: self._repair.differs(),
         )
         self.outcomes = OutcomeLog(
-            host, loop, settings, versions, self.stall, system.disk, system.module_checksums
+            host,
+            loop,
+            settings,
+            versions,
+            self.stall,
+            system.disk,
+            system.module_checksums,
+            system.wall_ms,
         )
         self.read_queue = ReadQueue(loop, self.senders_to_flush, settings.reads, sweep_soon, system)
         stopwatch = self.dispatch_table.stopwatch

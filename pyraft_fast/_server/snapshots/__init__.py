@@ -11,8 +11,9 @@ file format. A snapshot is made in four steps:
    (`verification.py`).
 4. Only then does the snapshot count. The scheduler tells consensus, which may delete old segments.
 
-`loader.py` loads a snapshot, and `backups.py` lets clients download one. All of this runs in the
-serving loop's thread, except for the child and the threads that verify or copy a file.
+`loader.py` loads a snapshot, `backups.py` lets clients download one, and `purge.py` replaces all
+older files with one. All of this runs in the serving loop's thread, except for the child and the
+threads that verify or copy a file.
 
 The *applier* runs the committed entries, and counts them. The *dispatch table* finds the function
 for a command, and keeps statistics of its calls. *Handlers* are the commands that the user's

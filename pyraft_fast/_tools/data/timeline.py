@@ -53,7 +53,7 @@ def open_history(folder: str, nid: str | None) -> History:
     nids = names.nids(os.listdir(folder))
     if not nids:
         raise ConfigError(f"{folder} holds neither a node's log nor an archive")
-    return NodeHistory([folder], nid if len(nids) > 1 else None)
+    return NodeHistory([folder], nid if len(nids) > 1 else None, has_history=True)
 
 
 def walk(history: History, after: int) -> Iterator[TimedEntry]:

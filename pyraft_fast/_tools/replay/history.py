@@ -15,10 +15,11 @@ it.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Collection, Generator, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, header
@@ -26,12 +27,13 @@ from pyraft_fast._runtime.platform import DESCRIPTORS
 from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OsDisk, failing, read_file
+from pyraft_fast._storage.history import SEGMENT, SNAPSHOT, RetiredFile, retired_files
 from pyraft_fast._storage.manifest import has_lost_end, lost_tail, synced_offset
 from pyraft_fast._storage.outcomes import OutcomeFiles, OutcomeRecord
-from pyraft_fast._storage.segments import Segment, find_segments
+from pyraft_fast._storage.segments import Segment, find_segments, read_head
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._storage.write_groups import WriteGroup, parse_group
-from pyraft_fast.errors import ConfigError, DamagedFile
+from pyraft_fast.errors import ConfigError, DamagedFile, StorageError
 
 
 class StartingPoint(NamedTuple):
@@ -42,6 +44,7 @@ class StartingPoint(NamedTuple):
 
 
 BEGINNING: Final = StartingPoint("", 0)
+LISTINGS_MAX: Final = 5  # of a folder whose files a running node renames while we open them
 
 
 class _PinningDisk(OsDisk):
@@ -50,14 +53,23 @@ class _PinningDisk(OsDisk):
     A running node may delete old logs and snapshots at any time, but an open file stays readable.
     """
 
-    def __init__(self, folder: str, file_names: Sequence[str]) -> None:
+    def __init__(self, folder: str, file_names: Sequence[str], retired: Collection[str]) -> None:
         self._file_names = file_names
         self._held: dict[str, int] = {}
-        for name in file_names:
-            if name.endswith((names.LOG, names.SNAPSHOT)):
-                path = names.joined(folder, name)
-                with failing("read", path):
-                    self._held[path] = super().open(path)
+        try:
+            for name in file_names:
+                if name.endswith((names.LOG, names.SNAPSHOT)) or name in retired:
+                    path = names.joined(folder, name)
+                    with failing("read", path):
+                        self._held[path] = super().open(path)
+        except StorageError:
+            self.release()
+            raise
+
+    def release(self) -> None:
+        """Close the files."""
+        while self._held:
+            os.close(self._held.popitem()[1])
 
     def pinned_path(self, path: str) -> str:
         """A path to the file that stays valid in this process and its forks."""
@@ -126,21 +138,37 @@ class History(ABC):
 class NodeHistory(History):
     """The files of one node. `files` is its folder, or a list of logs and snapshots in it.
 
+    With `has_history`, the files that the node keeps only for a restore are read too.
+
     Raises ConfigError if the files belong to no node, or to several and `nid` is not given. Raises
     StorageError if the log is unreadable.
     """
 
-    def __init__(self, files: Sequence[str], nid: str | None = None) -> None:
+    def __init__(
+        self, files: Sequence[str], nid: str | None = None, has_history: bool = False
+    ) -> None:
         super().__init__()
-        folder, file_names = _listed(files)
-        self.nid = _chosen_node(files, file_names, nid)
-        self.disk = _PinningDisk(folder, file_names)
+        for listings_left in reversed(range(LISTINGS_MAX)):
+            folder, file_names = _listed(files)
+            self.nid = _chosen_node(files, file_names, nid)
+            retired = retired_files(file_names, self.nid) if has_history else []
+            pinned = {file.name for file in retired if file.contents.kind in (SEGMENT, SNAPSHOT)}
+            try:
+                self.disk = _PinningDisk(folder, file_names, pinned)
+                break
+            except StorageError as error:
+                if error.errno != errno.ENOENT or not listings_left:
+                    raise
         self._segments = find_segments(self.disk, folder, self.nid, is_strict=False)
         if not self._segments:
             raise DamagedFile(
                 f"no log file in {folder} has an intact header. To restore the data of a snapshot, "
                 "name that file in place of the folder"
             )
+
+        # The last entry of each retired segment, by sequence.
+        self._retired_ends: dict[int, int] = {}
+        self._add_retired_segments(folder, retired)
 
         # Read how far the newest file was synced before we read the file. In the other order, a
         # running node could sync more in between, and our copy would seem to have lost its end.
@@ -151,9 +179,11 @@ class NodeHistory(History):
         self._outcomes = OutcomeFiles(os.path.abspath(folder), self.nid, incarnation)
         # If the user has picked single files, later ones may be left out on purpose.
         self._has_lost_end = folder in files and self._lacks_newest(folder, file_names)
-        for name in reversed(names.snapshots(file_names, self.nid)):
+        snapshots = [(f.contents.last, f.name) for f in retired if f.contents.kind == SNAPSHOT]
+        snapshots += [(one.index, one.name) for one in names.snapshots(file_names, self.nid)]
+        for _, name in sorted(snapshots):
             try:
-                self._add_snapshot(names.joined(folder, name.name))
+                self._add_snapshot(names.joined(folder, name))
             except DamagedFile as error:
                 self.warnings.append(str(error))
 
@@ -162,6 +192,22 @@ class NodeHistory(History):
         # Without a snapshot, the members come from the configuration entry that begins the log.
         if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
             self.members = read_members(first[HEADER_SIZE:])
+
+    def _add_retired_segments(self, folder: str, retired: list[RetiredFile]) -> None:
+        """Put them in front of the log. A copy of a running node may have one under both names."""
+        oldest = self._segments[0].head
+        for file in retired:
+            if file.contents.kind != SEGMENT or file.contents.number >= oldest.sequence:
+                continue
+            try:
+                segment = read_head(self.disk, names.joined(folder, file.name), is_strict=False)
+            except DamagedFile:
+                self.warnings.append(f"{names.joined(folder, file.name)} has no intact header")
+                continue
+            if segment.head.identity == oldest.identity:
+                self._segments.append(segment)
+                self._retired_ends[segment.head.sequence] = file.contents.last
+        self._segments.sort(key=lambda segment: segment.head.sequence)
 
     def _read(self, segment: Segment) -> bytes:
         with failing("read", segment.path):
@@ -196,7 +242,7 @@ class NodeHistory(History):
         """
         self.uncommitted = 0
         waiting: deque[tuple[int, bytes]] = deque()
-        for commit, records in self._write_groups():
+        for commit, records in self._write_groups(after):
             for index, record in records:
                 while waiting and (waiting[-1][0] >= index or not record):
                     waiting.pop()
@@ -219,19 +265,25 @@ class NodeHistory(History):
         The sort is stable, so the newer outcome comes last, and wins.
         """
         with contextlib.suppress(OSError):  # the entries then count as unchecked
-            yield from sorted(self._outcomes.read(after), key=lambda record: record.index)
+            records = [*self._outcomes.read_history(after), *self._outcomes.read(after)]
+            yield from sorted(records, key=lambda record: record.index)
 
-    def _write_groups(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
+    def _write_groups(self, after: int) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
         """The log's groups in the order they were written, as (commit index, [(index, record)]).
 
         An empty record means that the log starts afresh after a snapshot, or goes on after a
         damaged file. Either way, the uncommitted entries before it cannot be trusted.
+
+        Retired segments that end with entry `after` or earlier are skipped, to save time.
         """
-        self.read_error, sequence = "", self._segments[0].head.sequence
+        skipped = [sequence for sequence, last in self._retired_ends.items() if last <= after]
+        sequence = max(skipped, default=self._segments[0].head.sequence - 1) + 1
+        segments = [segment for segment in self._segments if segment.head.sequence >= sequence]
+        self.read_error = ""
         # The damage directly before the next segment. `read_error` cannot tell us that, because it
         # stays set across intact segments until an entry is committed.
         damage = ""
-        for segment in self._segments:
+        for segment in segments:
             if segment.head.sequence != sequence:
                 damage = self.read_error = f"log files before {segment.path} are missing or damaged"
             if damage:

@@ -51,6 +51,7 @@ BAD: dict[str, list[str]] = {
     "tls_protocols": ["TLSv1.1", "SSLv3 TLSv1.2"],
     "databases": ["0", "10001", "x"],
     "replace_after_seconds": ["-1", "1h"],
+    "history_seconds": ["-1", "1h"],
     "failover_wait_seconds": ["-1", "1m"],
     "read_seconds_max": ["-1", "1m"],
     "write_seconds_max": ["0", "1m"],

@@ -80,6 +80,7 @@ class Bench:
             folder=str(folder),
             mailbox=self.mailbox,
             system=OS,
+            history=MagicMock(files=None),
         )
         self.driver = Driver(host, serving, cast(DriverParts, parts))
 

@@ -13,6 +13,7 @@ import pytest
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.disk_space import DiskSpace
+from pyraft_fast._storage.disk import Stat
 from pyraft_fast.errors import StorageError, TryAgain
 from tests.sim.loop import JOB_SECONDS, HandLoop
 
@@ -29,6 +30,7 @@ class World:
         self.asked = self.dropped = self.handed_over = 0
         self.lines: list[str] = []
         self.older: list[str] = []
+        self.rooms: list[int] = []  # for the history, after each check
         self.last = 100
         self.loop = HandLoop()
         monkeypatch.setattr(asyncio, "get_running_loop", lambda: self.loop)
@@ -43,6 +45,8 @@ class World:
             wake=lambda: 0,
             log=lambda level, text: self.lines.append(text),
             raft=self,
+            history=SimpleNamespace(trim=lambda room_bytes: self.rooms.append(room_bytes // MIB)),
+            receiver=SimpleNamespace(lacks_room=False),
         )
         self.keeper = DiskSpace(driver, wal, FOLDER, "1", self)
 
@@ -81,13 +85,8 @@ class World:
     def listdir(self, folder: str) -> list[str]:
         return ["raft_1_1700_60.dat.tmp"] * bool(self.written) + self.older
 
-    def open(self, path: str, writable: bool = False) -> int:
-        return self.written if path.endswith(".tmp") else self.newest
-
-    def size(self, fd: int) -> int:
-        return fd * MIB
-
-    def close(self, fd: int) -> None: ...
+    def stat(self, path: str) -> Stat:
+        return Stat((0, 0), (self.written if path.endswith(".tmp") else self.newest) * MIB)
 
 
 Make = Callable[[int, int, int], World]
@@ -119,6 +118,16 @@ def test_a_snapshot_is_asked_for_before_there_is_no_room_for_it(
     assert (world.asked, len(world.lines)) == (asked, asked)
     world.check()
     assert len(world.lines) == asked, "once in a while"
+
+
+def test_the_history_counts_as_free_space_and_gets_half_of_what_is_spare(make: Make) -> None:
+    world = make(200, 100, 100)
+    world.older = [f"raft_1_1700_1-{index}.1600.dat.history" for index in range(7)]
+    world.check()
+    assert (world.rooms, world.asked) == ([(900 - 200 - 1000 // 4) // 2], 0)
+    world.older, world.wal.last = [], world.wal.last + 1
+    world.check()
+    assert (world.rooms[-1], world.asked) == (0, 1)
 
 
 def test_little_room_means_short_tails_and_one_snapshot(make: Make) -> None:

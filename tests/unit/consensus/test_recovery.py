@@ -169,7 +169,7 @@ def test_no_snapshot_is_deleted_while_one_is_damaged(settings: Settings) -> None
 def test_a_snapshot_that_cannot_be_deleted_stops_nobody(
     settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def fails(folder: str, nid: str, disk: object) -> list[str]:
+    def fails(folder: str, nid: str, **_: object) -> list[str]:
         raise StorageError("cannot delete it")
 
     write_log(settings, [1] * 12, HardState(1, "", 12))

@@ -18,6 +18,7 @@ from pyraft_fast._consensus.log import rescue
 from pyraft_fast._server.snapshots.snapshot import copy_and_answer
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.disk import move_files, replace_file
+from pyraft_fast._storage.leftovers import delete_leftovers
 from pyraft_fast._storage.manifest import record_synced, synced_offset, write_manifest
 from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.outcomes import OutcomeFiles
@@ -221,11 +222,28 @@ def test_old_segments_go_oldest_first() -> None:
 
     def delete(disk: StrictDisk) -> None:
         old = OldFiles(disk, lambda: disk.fsync_dir(FOLDER))
-        old.add(paths)
+        for path in paths:
+            old.add(path, None)
         old.delete_all()
 
     for disk, _ in power_cuts(delete, dict.fromkeys(paths, b"x")):
         assert sorted(disk.files) == paths[len(paths) - len(disk.files) :]
+
+
+def test_purged_copies_stay_deleted_and_those_of_other_nodes_stay() -> None:
+    recovered = f"before-recover-{NID}-20260301T120000Z"
+    own = [
+        f"before-shop-v2-{NID}.dat", f"before-shop-drops7-{NID}.dat", f"raft_{NID}.discarded.dat",
+        f"raft_{NID}_100_40.dat.kept", f"{recovered}/raft_{NID}_0000000001.log",
+        f"pyraft-files/raft_{NID}_1700000000.dat",
+    ]  # fmt: skip
+    others = [
+        f"before-shop-v2-x-{NID}.dat", "raft_x.discarded.dat", f"raft_{NID}_100_40.dat",
+        "pyraft-files/raft_x_1700000000.dat", "pyraft-files", recovered,
+    ]  # fmt: skip
+    files = {f"{FOLDER}/{name}": b"x" for name in own + others}
+    for disk, is_done in power_cuts(lambda disk: delete_leftovers(disk, FOLDER, NID), files):
+        assert not is_done or {*disk.files} == {f"{FOLDER}/{name}" for name in others}
 
 
 def test_a_reserved_segment_is_synced() -> None:
@@ -252,6 +270,9 @@ CAUGHT_BY = {
     "_consensus.log.rescue:finish": RECOVERY,
     "_storage.disk:move_files": [test_moved_files_stay],
     "_storage.disk:replacing_file": [test_the_copy_of_a_snapshot_is_whole_and_stays],
+    "_storage.leftovers:delete_leftovers": [
+        test_purged_copies_stay_deleted_and_those_of_other_nodes_stay
+    ],
     "_storage.manifest:write_manifest": [test_a_manifest_names_no_segment_that_can_be_lost],
     "_storage.old_files:OldFiles.delete_all": [test_old_segments_go_oldest_first],
     "_storage.outcomes:OutcomeFiles.sync": [test_synced_outcomes_stay],

@@ -324,7 +324,8 @@ def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
             for _ in range(20):
                 client.ask("total")
             node.engine.checkpoint().get(10)
-    kept = sum(path.stat().st_size for path in tmp_path.glob("*.outcomes*")) // RECORD_BYTES
+    read_at_start = [path for path in tmp_path.glob("*.outcomes*") if path.suffix != ".history"]
+    kept = sum(path.stat().st_size for path in read_at_start) // RECORD_BYTES
     assert 20 <= kept < 40
 
 

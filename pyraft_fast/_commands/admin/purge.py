@@ -1,0 +1,31 @@
+"""RAFT.PURGE, with which `pyraft-fast purge` drives each node; see `_server.snapshots.purge`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.spec import ADMIN, ALL_KEYS, Commands
+from pyraft_fast._commands.words import Words, option, positive, syntax_error
+from pyraft_fast.future import Future
+
+COMMANDS: Final = Commands("cluster")
+
+
+@COMMANDS.local(
+    "RAFT.PURGE <ANSWERS|STATUS|START index>",
+    "0.11.0",
+    "Removes deleted data from this node's files, for pyraft-fast purge.",
+    most=2,
+    acl=ADMIN,
+    complexity=ALL_KEYS,
+)
+def do_purge(node: AdminHost, words: Words) -> Future:
+    step = option(words[1]), len(words)
+    if step == ("ANSWERS", 2):
+        return node.engine.survey_answers()
+    if step == ("STATUS", 2):
+        return node.engine.purge_status()
+    if step == ("START", 3):
+        return node.engine.start_purge(positive(words[2]))
+    raise syntax_error()

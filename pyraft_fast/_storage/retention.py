@@ -1,0 +1,143 @@
+"""Decides which files of a node's history stay. This module does no I/O.
+
+A restore loads a snapshot and replays the log behind it. So the history is one *base*, which is a
+snapshot or the empty state before entry 1, and all the log from there on. At 15:00, with an hour:
+
+    snapshots   13:10     13:50     14:20     14:40     14:55
+    log         ----------==========================================
+                deleted   base                the two that a node keeps anyway
+
+The base is the newest snapshot that is an hour old. If it does not fit with its log, a later one
+takes its place. The snapshots after the base get only the space that is left, so that taking more
+of them never shortens the history. They are worth keeping, because each is a future base, and a
+replay cannot get past a repair or a change of handlers.
+
+If there was no room for any of them, a base may have no successor of the right age. It goes all
+the same once it has been retired for twice the duration, because it holds deleted data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from pyraft_fast._base.limits import HISTORY_BYTES, HISTORY_SEGMENTS_MAX, HISTORY_SNAPSHOTS_MAX
+from pyraft_fast._storage.history import SEGMENT, SNAPSHOT, RetiredFile
+from pyraft_fast._storage.names import SnapshotName
+
+OVERDUE_FACTOR: Final = 2
+
+
+class Base(NamedTuple):
+    """The state after entry `last`, as of `seconds`. `file` is None unless it is retired."""
+
+    last: int
+    seconds: int
+    file: RetiredFile | None = None
+
+
+BEGINNING: Final = Base(0, 0)
+
+
+class Inventory(NamedTuple):
+    """A node's files. The log that is in use begins at entry `first` of segment `sequence`."""
+
+    retired: Sequence[RetiredFile]
+    snapshots: Sequence[SnapshotName]
+    sizes: Mapping[str, int]  # of both, in bytes, by name
+    first: int
+    sequence: int
+
+
+class Plan(NamedTuple):
+    """The files that stay, their size, and the oldest state from which the log then leads on."""
+
+    kept: list[RetiredFile]
+    size_bytes: int
+    reach: Base | None
+
+
+def cap_bytes(found: Inventory) -> int:
+    """The most that a history may take, however large the disk is.
+
+    It depends on the largest snapshot, because the newest one is tiny after a FLUSHALL.
+    """
+    retired = [file.name for file in found.retired if file.contents.kind == SNAPSHOT]
+    in_use = [snapshot.name for snapshot in found.snapshots]
+    return HISTORY_BYTES + 2 * max((found.sizes[name] for name in retired + in_use), default=0)
+
+
+def plan(found: Inventory, now_seconds: int, duration_seconds: int, room_bytes: int) -> Plan:
+    """Choose the files that reach back `duration_seconds`, or as far as `room_bytes` allow."""
+    room_bytes = min(room_bytes, cap_bytes(found))
+    log = _unbroken_log(found)
+    bases = _bases(found, log[0].contents.first if log else found.first)
+    aged = [at for at, base in enumerate(bases) if base.seconds <= now_seconds - duration_seconds]
+    overdue_seconds = now_seconds - OVERDUE_FACTOR * duration_seconds
+    outcomes = [file for file in found.retired if file.contents.kind not in (SEGMENT, SNAPSHOT)]
+
+    kept: list[RetiredFile] = []
+    for at in range(max(aged, default=0), len(bases)):
+        base = bases[at]
+        segments = [file for file in log if file.contents.last > base.last]
+        needed = segments if base.file is None else [base.file, *segments]
+        if len(segments) > HISTORY_SEGMENTS_MAX or any(
+            file.retired_seconds <= overdue_seconds for file in needed
+        ):
+            continue
+        needed = needed + [file for file in outcomes if file.contents.last > base.last]
+        left_bytes = room_bytes - _size(found, needed)
+        if left_bytes >= 0:
+            kept = needed + _thinned(found, bases[at:], left_bytes)
+            break
+
+    first = min([found.first, *(f.contents.first for f in kept if f.contents.kind == SEGMENT)])
+    usable = (b for b in bases if b.last + 1 >= first and (b.file is None or b.file in kept))
+    return Plan(kept, _size(found, kept), next(usable, None))
+
+
+def _unbroken_log(found: Inventory) -> list[RetiredFile]:
+    """The retired segments that lead to the log in use without a gap, oldest first.
+
+    There is a gap if the node was sent a snapshot in place of entries, or ran an older release.
+    """
+    by_sequence = {f.contents.number: f for f in found.retired if f.contents.kind == SEGMENT}
+    log: list[RetiredFile] = []
+    first, sequence = found.first, found.sequence
+    while (file := by_sequence.get(sequence - 1)) and file.contents.last + 1 == first:
+        log.append(file)
+        first, sequence = file.contents.first, sequence - 1
+    return log[::-1]
+
+
+def _bases(found: Inventory, first: int) -> list[Base]:
+    """The states from which a log that begins at entry `first` leads on, oldest first."""
+    bases = [BEGINNING, *(Base(one.index, one.epoch_seconds) for one in found.snapshots)]
+    bases += [
+        Base(file.contents.last, file.contents.number, file)
+        for file in found.retired
+        if file.contents.kind == SNAPSHOT
+    ]
+    return sorted((base for base in bases if base.last + 1 >= first), key=lambda base: base[:2])
+
+
+def _thinned(found: Inventory, bases: list[Base], room_bytes: int) -> list[RetiredFile]:
+    """Choose as many of the retired snapshots after `bases[0]` as fit, spread over the time.
+
+    The oldest goes last. Under frequent SAVEs, no other would get old enough to become the base.
+    """
+    bases = bases[:]
+
+    def gap_seconds(at: int) -> int:
+        return bases[min(at + 1, len(bases) - 1)].seconds - bases[at - 1].seconds
+
+    while True:
+        files = {at: base.file for at, base in enumerate(bases) if at and base.file is not None}
+        kept = [*files.values()]
+        if len(kept) <= HISTORY_SNAPSHOTS_MAX and _size(found, kept) <= room_bytes:
+            return kept
+        del bases[min([*files][1:] or files, key=gap_seconds)]
+
+
+def _size(found: Inventory, files: Sequence[RetiredFile]) -> int:
+    return sum(found.sizes[file.name] for file in files)
