@@ -19,6 +19,7 @@ from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED
 from pyraft_fast._server.sharding.state import FIRST
 from pyraft_fast._server.sharding.topology import voters_needed
+from pyraft_fast._tools.console.reach import describe_reach, longest_reach
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast._tools.data.query import ANSWER_SECONDS, ask, ask_any, read_cluster
 from pyraft_fast.client._addresses import ParsedAddresses
@@ -135,6 +136,7 @@ def fetch(named: ParsedAddresses, is_guessed: bool = False) -> dict[str, Any]:
     for part in parts:
         add_problems(status, {address: infos[address] for address in part if infos[address]})
     _add_resilience(status, own_infos)
+    status["history"] = None if groups else longest_reach(infos[address] for address in own)
     given = {*map(str, named.members)}
     for one in status["members"]:
         address = one["address"]
@@ -493,6 +495,9 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     yield from _table("GROUP LEADER SLOTS MEMBERS SPARE DOWN", groups)
     machines = [[row["name"], row["version"] or None, row["items"]] for row in status["machines"]]
     yield from _table("MACHINE VERSION ITEMS", machines)
+    if status.get("history"):
+        yield ""
+        yield describe_reach(status["history"])
 
 
 def _table(titles: str, rows: list[list[Any]]) -> Iterator[str]:
