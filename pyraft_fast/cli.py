@@ -40,6 +40,7 @@ move data:
   log                 list the writes in a node's folder or an archive
   restore             start a new cluster from a backup, or from a moment of the log
   import              copy from Redis, Valkey or their files, --to a cluster
+  purge               remove deleted data from the files of all members
   rebalance           spread the slots evenly over the groups
 
 upgrade and repair:
@@ -48,8 +49,7 @@ upgrade and repair:
   recover             carry on with a survivor if a majority is lost for good
   dump                print a log or snapshot file as readable lines
 
-start one node of three:
-  pyraft-fast -i 1 -a 127.0.0.1:5010 --dir n1 -e 2/127.0.0.1:5020,3/127.0.0.1:5030
+one node of three: pyraft-fast -i 1 -a 127.0.0.1:5010 --dir n1 -e 2/127.0.0.1:5020,3/127.0.0.1:5030
 """
 NEXT_PORT = ". Each node also uses its port + 1, so keep nodes at least 2 apart"
 # Words that people try first, and the commands that they mean.
@@ -58,6 +58,7 @@ SYNONYMS = {
     **dict.fromkeys(("info", "health", "members", "nodes", "ps"), "status"),
     **dict.fromkeys(("show", "inspect", "get"), "state"),
     "export": "backup",
+    "erase": "purge",
     "benchmark": "bench",
     "migrate": "import",
     "version": "--version",
@@ -203,6 +204,7 @@ COMMANDS: dict[str, Callable[[Sequence[str]], int]] = {
     "dev": _tool("console.dev"),
     "dump": dump_files,
     "import": _tool("data.importer"),
+    "purge": _tool("data.purge"),
     "rebalance": _tool("data.rebalance"),
     "recover": recover_node,
     "replay": replay,

@@ -39,7 +39,7 @@ class People(Machine):
 def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, 3, ["-m", __name__])
     ports = dict(zip(("5010", "5020", "5030"), (node.port for node in cluster.nodes), strict=True))
-    replace_log, replace_backups = blocks("erasing.md", "sh")
+    purge, replace_backups = blocks("erasing.md", "sh")
     (session,) = blocks("erasing.md", "console")
     check, shown = session.removeprefix("$ ").split("\n", 1)
     path = os.path.dirname(sys.executable) + os.pathsep + os.environ["PATH"]
@@ -69,9 +69,9 @@ def test_the_recipe_leaves_no_trace_of_a_person(tmp_path: Path) -> None:
             ("backups", ".backup"),
         }
 
-        run(replace_log)
+        run(f"{purge.strip()} --yes")
         run(replace_backups)
-        eventually(lambda: run(check) == shown, what=lambda: run(check))
+        assert run(check) == shown
 
         assert "clean.backup" in run(check.replace("ann@", "bob@"))
         for node in cluster.nodes:

@@ -1,0 +1,215 @@
+"""`pyraft-fast purge`: removes deleted data from the files of all members and groups.
+
+Each node does its own work (`_server.snapshots.purge`). This command finds the members, and has
+them take turns, so that their snapshots do not need memory at the same time. It keeps no state.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple, TextIO
+
+from pyraft_fast._config.address import Address, parse_address
+from pyraft_fast._config.flags import tool_parser
+from pyraft_fast._output.progress import ProgressLine, time_left
+from pyraft_fast._server.snapshots.purge import DONE, FAILED, RUNNING
+from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast._tools.data.query import ask, ask_any, in_one_cluster, read_cluster
+from pyraft_fast.client._addresses import ParsedAddresses
+from pyraft_fast.errors import RaftException, StartError, printable
+
+POLL_SECONDS: Final = 0.05
+CLOCK_MARGIN_SECONDS: Final = 1.0  # nodes estimate the cluster's time a little differently
+NODE_SECONDS_MAX: Final = 3600.0  # for one node's purge, most of which is its snapshot
+DESCRIPTION: Final = """\
+Remove all data that have been deleted so far from the files of every member. The cluster keeps
+serving. Backups, archives and log output are not touched.
+"""
+EPILOG: Final = """\
+exit status: 0 all members are purged; 1 some are not, or nothing was changed; 2 invalid flags.
+"""
+WARNING: Final = """\
+This deletes their history and old log, and the copies that migrations, repairs and `recover` have
+left in their folders. No mistake made before now can be undone from those folders afterwards.
+"""
+
+
+class Member(NamedTuple):
+    """A node, and what it has said about itself."""
+
+    nid: str
+    address: Address
+    cluster: str  # the id of its group
+    last_committed: int = 0
+    is_leader: bool = False
+
+    def __str__(self) -> str:
+        return f"node {self.nid} at {self.address}" if self.nid else f"the node at {self.address}"
+
+
+class Roll:
+    """The members of all groups, and why some of them are not purged."""
+
+    def __init__(self, named: ParsedAddresses) -> None:
+        self._named = named
+        self.reached: list[Member] = []
+        self.failures: dict[Member, str] = {}
+
+    def call(self) -> None:
+        """Ask one node for the others, and each of those again, since any may lag behind."""
+        address, text = ask_any(self._named, "INFO")
+        info = _fields(text)
+        if "raft_role" not in info:
+            raise RaftException(f"the server at {address} is not a pyraft-fast node")
+
+        # The address that we were given may be a proxy's, so we use the node's own.
+        own = parse_address(info["raft_node_addr"])
+        waiting = [Member(info["raft_node_id"], own, info["raft_cluster_id"])]
+        if info.get("cluster_enabled") == "1":
+            for flat in ask(self._named, address, "RAFT.GROUPS"):
+                addresses = dict(zip(flat[::2], flat[1::2], strict=True))["addresses"]
+                waiting += [Member("", parse_address(one), "") for one in addresses]
+
+        seen: set[Address] = set()
+        while waiting:
+            member = waiting.pop(0)
+            if member.address not in seen:
+                seen.add(member.address)
+                waiting[:0] = self._visit(member)  # peers have names, so they go first
+
+    def _visit(self, member: Member) -> list[Member]:
+        """Record a member as reached or failed, and return its peers."""
+        info = _fields(self.ask(member, "INFO", "raft") or "")
+        if not info:
+            return []
+        cluster = info.get("raft_cluster_id", "")
+        if not cluster or member.cluster not in ("", cluster):
+            self.fail(member, "what answers there does not belong to this cluster")
+            return []
+        index, is_leader = int(info["raft_commit_index"] or 0), info["raft_role"] == "leader"
+        self.reached.append(Member(info["raft_node_id"], member.address, cluster, index, is_leader))
+        peers = [
+            dict(part.split("=", 1) for part in text.split(",") if "=" in part)
+            for name, text in info.items()
+            if name.startswith("raft_peer") and name.removeprefix("raft_peer").isdigit()
+        ]
+        return [Member(peer["nid"], parse_address(peer["addr"]), cluster) for peer in peers]
+
+    def ask(self, member: Member, *words: Any) -> Any:
+        """Return a member's reply, or None if it has failed now or before."""
+        if member in self.failures:
+            return None
+        try:
+            return ask(self._named, member.address, *words)
+        except RaftException as error:
+            is_older = "unknown command" in str(error)
+            self.fail(member, "it needs release 0.11 or later" if is_older else str(error))
+            return None
+
+    def fail(self, member: Member, reason: str) -> None:
+        """Record why a member is not purged. The first reason counts."""
+        self.failures.setdefault(member, reason)
+
+
+def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
+    args = _parser().parse_args(argv)
+    named = in_one_cluster(read_cluster(args.address, args))
+    if not args.yes:
+        _confirm(_called(named), out)
+    roll = _called(named)  # anew, so that it covers what was deleted while we asked
+
+    with ProgressLine(sys.stderr) as progress:
+        _await_answers(roll, progress)
+        # Leaders go first. Any snapshot that they send from then on is a purged one.
+        members = sorted(roll.reached, key=lambda member: not member.is_leader)
+        for done, member in enumerate(members):
+            if _purge(roll, member, progress, done):
+                progress.clear()
+                out.write(f"{member} is purged\n")
+                out.flush()
+
+    if roll.failures:
+        raise RaftException(
+            "deleted data may remain on these members. Fix that, and run this command again:\n"
+            + _listed(roll.failures).rstrip()
+        )
+    out.write("the deleted data are gone from the files of all members\n")
+    return 0
+
+
+def _called(named: ParsedAddresses) -> Roll:
+    roll = Roll(named)
+    roll.call()
+    return roll
+
+
+def _confirm(roll: Roll, out: TextIO) -> None:
+    """Raise StartError unless the user confirms."""
+    out.write("These members will be purged:\n")
+    out.writelines(f"  {member}\n" for member in roll.reached)
+    if roll.failures:
+        out.write(f"These cannot be reached, and keep their files:\n{_listed(roll.failures)}")
+    out.write(WARNING)
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise StartError("nothing was changed: without a terminal, --yes is needed")
+    out.write("Type yes to continue, or anything else to cancel: ")
+    out.flush()
+    if sys.stdin.readline().strip() != "yes":
+        raise StartError("nothing was changed: not confirmed")
+
+
+def _await_answers(roll: Roll, progress: ProgressLine) -> None:
+    """Wait until no caller can ask again for the answers that are stored now."""
+    surveys = [roll.ask(member, "RAFT.PURGE", "ANSWERS") or (0, 0, 0) for member in roll.reached]
+    wait_ms, late_count, late_ms = map(max, zip((0, 0, 0), *surveys, strict=True))
+    if late_count:
+        progress.warn(
+            f"the answers to {late_count:,} of the latest writes stay, because their callers have "
+            f"long timeouts ({time_left(late_ms / 1000)}). If they may hold deleted data, close "
+            "those clients or wait, and run this command again"
+        )
+    seconds = wait_ms and wait_ms / 1000 + CLOCK_MARGIN_SECONDS
+    end = time.monotonic() + seconds
+    while (left := end - time.monotonic()) > 0:
+        text = f"callers may still retry their latest writes: {time_left(left)}"
+        progress.show(text, seconds - left, seconds)
+        time.sleep(POLL_SECONDS)
+
+
+def _purge(roll: Roll, member: Member, progress: ProgressLine, done: int) -> bool:
+    """Purge one member, after `done` others. Returns False if that has failed."""
+    # Whichever node has acknowledged a deletion knows that it is committed.
+    index = max(one.last_committed for one in roll.reached if one.cluster == member.cluster)
+    roll.ask(member, "RAFT.PURGE", "START", index)
+    deadline = time.monotonic() + NODE_SECONDS_MAX
+    while (status := roll.ask(member, "RAFT.PURGE", "STATUS")) is not None:
+        state, text = status
+        if state == DONE:
+            return True
+        if state != RUNNING:
+            roll.fail(member, text if state == FAILED else "it has restarted meanwhile")
+        elif time.monotonic() > deadline:
+            roll.fail(member, f"it is still {text} after an hour")
+        progress.show(f"{member}: {text}", done, len(roll.reached))
+        time.sleep(POLL_SECONDS)
+    return False
+
+
+def _listed(failures: dict[Member, str]) -> str:
+    return "".join(f"  {member}: {printable(reason)}\n" for member, reason in failures.items())
+
+
+def _fields(info: str) -> dict[str, str]:
+    return dict(line.split(":", 1) for line in info.splitlines() if ":" in line)
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = tool_parser("purge", DESCRIPTION, EPILOG)
+    parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
+    parser.add_argument("--yes", action="store_true", help="do it without asking")
+    add_client_flags(parser)
+    return parser
