@@ -18,6 +18,7 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._consensus.transport import snapshots
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
+from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future
 from tests.sim.clients import WATCH_SECONDS
 from tests.unit.raft.invariants import require
@@ -156,7 +157,7 @@ class Diverging:
         future = Future(words)
         if machine.raft is not None:
             machine.call_soon(machine.service.call, Call([*words], 0, future))
-            machine.serving.soon(machine.service.shard.flush_replies)
+            machine.serving.soon(fatal_errors()(machine.service.shard.flush_replies))
         return future
 
     def _call(self, machine: Machine, *words: Any, until: Callable[[], Any] = bool) -> Any:

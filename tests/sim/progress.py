@@ -21,6 +21,7 @@ from pyraft_fast._server.machine_writes.driver import BATCH_SLICE_SECONDS
 from pyraft_fast._server.time_limits.suspects import TIMER_FOR
 from pyraft_fast._server.time_limits.takeover import WARY_SECONDS
 from pyraft_fast._tools.console import status
+from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future
 from tests.sim.office import Office
 from tests.unit.raft.invariants import require
@@ -65,7 +66,7 @@ class Progress:
         future, service = Future(words), machine.service
         if machine.is_up and machine.port_of_clients is not None:
             machine.call_soon(service.call, Call([*words], 0, future))
-            machine.serving.soon(service.shard.flush_replies)
+            machine.serving.soon(fatal_errors()(service.shard.flush_replies))
         return future
 
     async def _probe(self) -> None:
