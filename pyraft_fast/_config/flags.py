@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import difflib
+import os
 import re
 import sys
 import textwrap
@@ -162,3 +163,9 @@ def tool_parser(name: str, description: str, epilog: str, usage: str | None = No
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
+
+
+def default_to_node(parser: argparse.ArgumentParser) -> None:
+    """Let `--dir` and `-i` default to the variables from which the node takes them."""
+    folder, nid = (os.environ.get(f"PYRAFT_FAST_{name}", "").strip() for name in ("DIR", "NODE_ID"))
+    parser.set_defaults(folder=folder or ".", nid=nid or None)

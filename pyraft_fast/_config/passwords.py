@@ -34,7 +34,7 @@ SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
 # A comment begins with "#", ";" or "//". The last two count only before a space or the line's end,
 # since a secret in base64 may begin with "//".
 COMMENT: Final = re.compile(r"#|(;+|//)(\s|$)")
-ALSO: Final = re.compile(r"[\r\n][ \t]*also[ \t]+(\S[^\r\n]*)")  # never the first line
+ALSO: Final = re.compile(r"[\r\n][ \t]*also[ \t]+(\S[^\r\n]*)")
 
 
 def trim(text: str) -> str:
@@ -57,7 +57,10 @@ def is_comment(line: str) -> bool:
 def passwords_in(text: str) -> list[str]:
     """Return the password that our tools send, followed by those in `also` lines."""
     text = trim(text)
-    return [trim(password) for password in (ALSO.sub("", text), *ALSO.findall(text))]
+    # Once the old line is deleted, `also NEW` comes first. It counts both ways there, since it may
+    # be a password of its own.
+    others = ALSO.findall(f"\n{text}")
+    return [trim(password) for password in (ALSO.sub("", text), *others)]
 
 
 def check_password(password: str) -> list[str]:
@@ -109,10 +112,15 @@ def check_successor(old: str, new: str) -> None:
     for password in set(after) - set(before):
         if not dropped.isdisjoint(lines_of(password)):
             raise ConfigError("a line was added to it; begin a second password with `also `")
+        if any(re.match(rf"{re.escape(whole)}[ \t]*also[ \t]", password) for whole in dropped):
+            raise ConfigError("`also` was appended to the password; put it on a line of its own")
         if is_comment(password) and len(lines_of(password)) == 1 < len(password.split()):
             raise ConfigError("its file has only a comment")
         if any(whole.startswith(password) for whole in dropped):
-            raise ConfigError("its file is incomplete: it ends in the middle of a password")
+            raise ConfigError(
+                "its file is incomplete: it ends in the middle of a password. If that is the new "
+                "password, first add it in a line that begins with `also `"
+            )
 
 
 def read_bytes(file: str, bytes_max: int) -> bytes:

@@ -19,7 +19,7 @@ from typing import Final, TextIO
 from pyraft_fast._base.cluster_ids import recovered_cluster_id
 from pyraft_fast._base.limits import GROUPS_MAX
 from pyraft_fast._config.address import check_nid, parse_address
-from pyraft_fast._config.flags import tool_parser
+from pyraft_fast._config.flags import default_to_node, tool_parser
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.rescue import Survivor
 from pyraft_fast._server.sharding.launcher import folder_of
@@ -116,7 +116,7 @@ def _recover(
 
 def _parser() -> argparse.ArgumentParser:
     parser = tool_parser("recover", DESCRIPTION, EPILOG)
-    parser.add_argument("--dir", dest="folder", default=".", help="folder of the survivor's files")
+    parser.add_argument("--dir", dest="folder", help="folder of the survivor's files")
     parser.add_argument(
         "-i", dest="nid", metavar="ID", help="node id (optional if the folder has only one)"
     )
@@ -128,6 +128,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--dry-run", action="store_true", help="only report what would be done")
     parser.add_argument("--yes", action="store_true", help="do it without asking")
+    default_to_node(parser)
     return parser
 
 

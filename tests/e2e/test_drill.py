@@ -83,6 +83,7 @@ def test_a_drill_does_no_work_until_it_restarts_as_a_real_node(
         assert (client.command("shop.last"), client.command("GET", "mailed by")) == (5000, "old")
         client.command("shop.skip_to", 10_000)
     assert production.info()["raft_voters"] == "1"
+    assert "has --drill" in command("status", drill.addr)[1]
 
     drill.stop()
     other.program, drill.flags = program, []

@@ -87,6 +87,7 @@ _RAFT_LINES: Final = {
     "machines_refused": "machines_refused",
     "machines_unclaimed": "machines_unclaimed",
     "machines_stranded": "machines_stranded",
+    "drill": "drill",
     "slots_disputed": "slots_disputed",
     "commit_index": "commit_index",
     "applied_index": "index",

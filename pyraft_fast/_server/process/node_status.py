@@ -223,6 +223,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         **shard.versions.info(),
         clock_off_ms=shard.clocks.off_ms,
         **service.readiness.info(),
+        drill=int(service.settings.drill),
         machines_stranded=", ".join(service.grouping.stranded_machines()),
         **_statistics(service),
     )

@@ -45,6 +45,7 @@ PROBLEMS: Final = {  # by the field of INFO that has the details
     "raft_ids_claimed": "two nodes claim one id; stop the copy, and see the refused node's log",
     "raft_slots_disputed": "restore a backup, because these slots have two owners or none",
 }
+DRILL: Final = "has --drill, so it runs no leader tasks or timers, and hands out no jobs"
 UNCLAIMED: Final = "these machines have data, but no class in a node's program"
 UNANSWERED: Final = "does not answer; check CLIENT PAUSE, maxclients, the login and its program"
 MIXED_PROCESSORS: Final = "scripts may give different results, because the nodes' processors differ"
@@ -336,6 +337,7 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     warnings += [f"{UNCLAIMED}: {names}" for names in unclaimed if names]
     stranded = (info.get("raft_machines_stranded") for info in infos.values())
     warnings += [f"{STRANDED}: {machines}" for machines in stranded if machines]
+    warnings += [f"{at} {DRILL}" for at, info in infos.items() if info.get("raft_drill") == "1"]
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems, *warnings])]
     is_loading = {info.get("raft_replaying") for info in infos.values()} == {"1"}
     # A member that is ready may be out of our reach.

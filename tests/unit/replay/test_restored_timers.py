@@ -70,3 +70,11 @@ def test_the_restore_of_a_backup_says_how_to_hold_its_timers(tmp_path: Path) -> 
 def test_nothing_is_held_without_timers(tmp_path: Path, flags: list[str]) -> None:
     run, said = restored(backup(tmp_path, False), tmp_path / "new", *flags)
     assert "TIMER" not in said and not run.command("raft.timers")[0]["all_held"]
+
+
+def test_restore_takes_the_nodes_folder_and_id_from_its_variables(tmp_path, monkeypatch) -> None:
+    """Otherwise the node would find an empty folder, and begin a cluster without data."""
+    monkeypatch.setenv("PYRAFT_FAST_DIR", str(tmp_path / "new"))
+    monkeypatch.setenv("PYRAFT_FAST_NODE_ID", "7")
+    assert command("restore", backup(tmp_path, False))[0] == 0
+    assert (tmp_path / "new" / NodeFile.LOAD.name_for("7")).exists()

@@ -40,12 +40,22 @@ def test_both_passwords_are_valid_between_two_edits(node: FakeNode, file: Path) 
     with node.client() as client:
         assert client.ask("AUTH spring") == "OK"
         edit(node, file, "spring\r\nalso summer\r\n")
-        assert accepted(node, "spring", "summer", "also summer") == ["spring", "summer"]
+        assert accepted(node, "spring", "summer", "also") == ["spring", "summer"]
         assert accepted(node, r"spring\r\nalso summer")  # from a client that reads the whole file
         assert read_password(str(file), "UNSET") == "spring"
         edit(node, file, "summer\n")
         assert accepted(node, "spring", "summer") == ["summer"]
         assert client.ask("SET still in") == "OK"
+
+
+def test_a_client_that_sends_both_lines_gets_in_throughout(node: FakeNode, file: Path) -> None:
+    for text in ("spring", "spring\nalso summer", "also summer", "summer"):
+        edit(node, file, text)
+        assert accepted(node, r"spring\nalso summer", r"autumn\nalso winter") == [
+            r"spring\nalso summer"
+        ]
+        assert bool(accepted(node, "summer")) == ("summer" in text)
+    assert not accepted(node, r"a\nalso b\nalso summer"), "one AUTH is no list of guesses"
 
 
 def test_the_lines_of_a_wrapped_password_are_no_passwords(node: FakeNode, file: Path) -> None:
@@ -60,6 +70,7 @@ def test_the_lines_of_a_wrapped_password_are_no_passwords(node: FakeNode, file: 
         ("spr", "incomplete"),
         ("# Ansible managed\n", "only a comment"),
         ("spring\nsummer\n", "with `also `"),
+        ("springalso summer\n", "a line of its own"),
     ],
 )
 def test_a_spoilt_file_locks_nobody_out(node: FakeNode, file: Path, text: str, reason: str) -> None:
