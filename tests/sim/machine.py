@@ -78,6 +78,10 @@ class SimHost:
         return self.service.shard.applier
 
     @property
+    def settings(self) -> Settings:
+        return self.service.settings
+
+    @property
     def random(self) -> Any:
         applier = self.service.shard.applier
         other = self.machine.simulation.diverging.other_random(self.machine, applier.index)

@@ -93,6 +93,8 @@ def test_an_element_is_put_back_where_its_slot_is_now(monkeypatch):
 
 def test_disputed_slots_are_reported_once_the_dispute_has_lasted(monkeypatch):
     async def scene(pair, first, second):
+        while (first := pair.groups[0].leader()) is None or first.nid != "1":
+            await asyncio.sleep(0.1)  # only a leader reports, and group 0 hands over to node 1
         topology = first.service.shard.dispatch_table.router.topology
         monkeypatch.setattr(type(topology), "disputed", lambda *_: 7)
         for seconds, wanted in (1, ""), (4, "7"):

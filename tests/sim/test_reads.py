@@ -160,11 +160,8 @@ def test_a_deposed_leader_confirms_no_read_of_a_node_that_was_cut_off_with_it(
         assert reply.error.startswith("CLUSTERDOWN")
 
 
-@pytest.mark.parametrize("has_bug", [False, True])
-def test_a_read_index_commits_no_entry_of_a_deposed_leader(has_bug: bool) -> None:
-    """After two elections, the leader needs longer to find where the logs part than to answer."""
-    bug = named("read-index-commits-any-entry").apply() if has_bug else nullcontext()
-    with pytest.raises(Broken) if has_bug else nullcontext(), bug, Cluster() as cluster:
+def read_at_a_deposed_leader(seed: int) -> None:
+    with Cluster(seed=seed) as cluster:
         cluster.run(0.5)
         old, writer = cluster.leader(), cluster.client()
         cluster.cut(old)
@@ -182,3 +179,15 @@ def test_a_read_index_commits_no_entry_of_a_deposed_leader(has_bug: bool) -> Non
             replies.append(cluster.client(old).send("get", "key"))
             cluster.run(0.05)
         assert all(reply.error or reply.result() == "new" for reply in replies)
+
+
+@pytest.mark.parametrize("has_bug", [False, True])
+def test_a_read_index_commits_no_entry_of_a_deposed_leader(has_bug: bool) -> None:
+    """After two elections, the leader needs longer to find where the logs part than to answer.
+
+    Whether a read falls into that time depends on the network's delays, so we try several seeds.
+    """
+    bug = named("read-index-commits-any-entry").apply() if has_bug else nullcontext()
+    with pytest.raises(Broken) if has_bug else nullcontext(), bug:
+        for seed in range(1, 6):
+            read_at_a_deposed_leader(seed)

@@ -178,6 +178,7 @@ class Chief(Driver):
             listen=idle,
             compact=idle,
             snapshots_kept=2,
+            files=None,
             tail_bytes=0,
             tail_bytes_max=0,
             prune=process.files.prune,
@@ -197,7 +198,7 @@ class Chief(Driver):
         self._turn_callback = self._turn
         self._host = self.disk = self.sender = self.receiver = self._wal = self._server = quiet
         self._notice = self._ticks = self.snapshot_fetcher = self.clock = self.disk_space = quiet
-        self._silence = quiet
+        self._silence = self.history = quiet
         self.callers = {}
         self._serving = process.parent
         self.publisher = process.publisher
