@@ -61,7 +61,7 @@ class ReplayingVersions(Versions):
         if target == SYSTEM_TARGET or agreement.level >= rules.MACHINE_CATALOG:
             return super().logged(target, name, own)
         if agreement.level < rules.AGREEMENTS:
-            return self._find(key, self._recorded[key]) if key in self._recorded else own
+            return self._choose(key, self._recorded[key]) if key in self._recorded else own
         if key == low or ":" in key:
             return super().logged(target, name, own)
 

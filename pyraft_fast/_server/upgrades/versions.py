@@ -227,7 +227,7 @@ class Versions:
         # this to end a stall, as for RAFT.ACCEPT, and `repair.reload` clears it.
         self.is_lenient = False
         self._is_comparing = False  # see `set_comparing`
-        # By key: the agreed versions that we lack, and for which we run our newest function.
+        # By key: the agreed versions that we lack, and for which our newest function has run.
         self.accepted: dict[str, HandlerVersion] = {}
         # The keys in `accepted` whose handler, or code that it refers to by name, has changed. For
         # the others, the edit may be harmless. The replay tools report the two kinds separately.
@@ -386,9 +386,8 @@ class Versions:
         had_foreign = bool(self.foreign)
         self.foreign.clear()  # in place, because the applier holds a reference
         for key, handler_version in self._in_force().items():
-            if (
-                isinstance(handler_version, HandlerVersion)
-                and self._find(key, handler_version) is None
+            if isinstance(handler_version, HandlerVersion) and not (
+                self._find(key, handler_version) or self._substitute(key)
             ):
                 self.foreign[key] = handler_version
                 self._warn_if_edited(key, handler_version)
@@ -429,22 +428,25 @@ class Versions:
         return offer is None or offer.is_usable
 
     def _find(self, key: str, handler_version: HandlerVersion) -> Function | None:
-        """The function for the agreed version of a command, or None.
-
-        Where other code is allowed, this falls back on it. If it takes the newest function, it
-        records that in `accepted`.
-        """
+        """The function for the agreed version of a command, or for its edit that is on trial."""
         function = (
             self._functions.find(key, handler_version) if self._fits(key, handler_version) else None
         )
         if function is None and self.on_trial.get(key) == handler_version:
             function = self._find_similar(key, handler_version)
-        if function is None and (self.may_accept or self._is_compared(key)):
-            function = self._functions.newest(key)
-            if function is not None:
-                self.accepted[key] = handler_version
-                if self._find_similar(key, handler_version) is None:
-                    self.surely_edited.add(key)
+        return function
+
+    def _substitute(self, key: str) -> Function | None:
+        """Our newest function for a command, if it may run in place of the agreed one."""
+        return self._functions.newest(key) if self.may_accept or self._is_compared(key) else None
+
+    def _choose(self, key: str, handler_version: HandlerVersion) -> Function | None:
+        """The function that a logged command is about to run. Records the use of a substitute."""
+        function = self._find(key, handler_version)
+        if function is None and (function := self._substitute(key)) is not None:
+            self.accepted[key] = handler_version
+            if self._find_similar(key, handler_version) is None:
+                self.surely_edited.add(key)
         return function
 
     def _is_compared(self, key: str) -> bool:
@@ -850,7 +852,7 @@ class Versions:
         handler_version = agreement.commands.get(key)
         if isinstance(handler_version, HandlerVersion):
             self.used[key] = handler_version.version
-            return self._find(key, handler_version)
+            return self._choose(key, handler_version)
 
         # The agreement has no version, so this is a built-in command, or else it is refused.
         # Commands that act on a client's connection cannot run from the log.
