@@ -93,7 +93,10 @@ def delete_files(disk: Disk, folder: str, file_names: Iterable[str]) -> None:
             disk.unlink(path)
 
 
-def delete_history(disk: Disk, folder: str, nid: str) -> None:
-    """Delete a node's whole history. Raises StorageError."""
+def delete_history(disk: Disk, folder: str, nid: str, beyond: int = -1) -> None:
+    """Delete a node's history, or only its files that reach `beyond` an index.
+
+    Raises StorageError.
+    """
     found = retired_files(list_folder(disk, folder), nid)
-    delete_files(disk, folder, (file.name for file in found))
+    delete_files(disk, folder, (file.name for file in found if file.contents.last > beyond))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -31,6 +32,16 @@ def push_out_of_the_log(node: Node) -> None:
         client.set("filler", "x" * FIRST_SEGMENT_BYTES)
     for _ in range(thresholds.tail_entries + 1):
         client.incr("counter")
+
+
+def undo_flushall(node: Node, restored: Node, *flags) -> None:
+    """Send FLUSHALL to `node`, and start `restored` on the data from just before it."""
+    node.client().flushall()
+    index = re.match(r"(\d+) ", command("log", node.folder, "--grep", "flushall")[1])[1]
+    words = "--before-index", index, "--dir", restored.folder, *flags
+    status, text = command("restore", node.folder, *words)
+    assert status == 0, text
+    eventually(restored.start().is_ready)
 
 
 @pytest.mark.long
@@ -87,4 +98,55 @@ def test_restore_accepts_the_time_that_status_shows(tmp_path: Path) -> None:
         status, text = command("restore", node.folder, "--until", shown[1], "--dir", tmp_path / "b")
         assert status == 0, text
     finally:
+        cluster.cleanup()
+
+
+@pytest.mark.long
+def test_restore_takes_the_program_that_ran_since_the_snapshot(tmp_path: Path) -> None:
+    """The snapshot still names the handler's former code, but no replayed entry has run that."""
+    program = tmp_path / "visits.py"
+    program.write_text(PROGRAM)
+    cluster = Cluster(tmp_path, 1, [str(program)])
+    restored = Node("1", tmp_path / "new")
+    try:
+        (node,) = cluster.start().nodes
+        node.client().execute_command("visit", "home")
+        node.stop()
+        program.write_text(PROGRAM.replace('"incr", page', '"incrby", page, 2'))
+        eventually(node.start().is_ready)
+        assert node.client().execute_command("visit", "home") == 3
+
+        undo_flushall(node, restored, "--program", program)
+        assert restored.client().get("home") == "3"
+    finally:
+        restored.cleanup()
+        cluster.cleanup()
+
+
+@pytest.mark.long
+def test_history_that_is_newer_than_a_copied_back_log_is_not_restored(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 1)
+    restored = Node("1", tmp_path / "new")
+    try:
+        (node,) = cluster.start().nodes
+        node.stop()
+        copy = shutil.copytree(node.folder, tmp_path / "copy")
+        eventually(node.start().is_ready)
+        for _ in range(4):
+            node.client().incr("abandoned")
+            node.client().save()
+        eventually(lambda: [*node.folder.glob("*.dat.history")])
+        node.stop()
+
+        for path in *node.folder.glob("*.log"), *node.folder.glob("*.dat"):
+            path.unlink()
+        shutil.copytree(copy, node.folder, dirs_exist_ok=True)
+        eventually(node.start().is_ready)
+        for _ in range(20):
+            node.client().incr("real")
+
+        undo_flushall(node, restored)
+        assert restored.client().mget("abandoned", "real") == [None, "20"]
+    finally:
+        restored.cleanup()
         cluster.cleanup()

@@ -147,6 +147,9 @@ def open_log(
         membership = Membership.decode(snapshot.membership)
     if not found.warnings:  # if some are damaged, the newest may not be the ones to keep
         warnings += _prune(settings, disk, history)
+    # If an older copy of the log was put back, the entries after its end will now be different
+    # ones. A restore must not mix them with what the history has under the same indexes.
+    delete_history(disk, settings.folder, settings.nid, beyond=wal.last)
     _forget_backup(settings, disk)
     return RecoveredState(
         wal,
