@@ -44,6 +44,9 @@ class Callbacks:
         self._thread: threading.Thread | None = None
         self.failures = 0
 
+    def reset_stats(self) -> None:
+        self.failures = 0
+
     def start(self) -> None:
         """Start the thread. It begins with any events that are already queued."""
         thread = threading.Thread(

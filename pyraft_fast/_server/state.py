@@ -45,6 +45,26 @@ class ShardState:
         """Whether no more commands are taken."""
         return self.is_stopping or not self.is_sound()
 
+    def attach_consensus(self, consensus: Consensus) -> None:
+        self.consensus = consensus
+
+    def detach_consensus(self) -> Consensus | None:
+        """Return the consensus process, if any, and let no part use it from now on."""
+        consensus, self.consensus = self.consensus, None
+        return consensus
+
+    def begin_load(self) -> None:
+        self.is_loading = True
+
+    def end_load(self) -> None:
+        self.is_loading = False
+
+    def set_inside_entry(self, is_inside: bool) -> None:
+        self.is_inside_entry = is_inside
+
+    def halt(self) -> None:
+        self.is_halted = True
+
     def begin_stop(self) -> None:
         """Take no more commands, because the node shuts down."""
         self.is_stopping = True

@@ -13,7 +13,7 @@ is explained where that happens.
 The life of a replica
 ---------------------
 1. The constructor sets up all that is needed to apply entries. A replay (`_replay`) goes no
-   further, and feeds the entries to `shard.applier` itself.
+   further, and feeds the entries to `shard.log.applier` itself.
 2. The cluster calls `begin`, which connects the node to the shared log.
 3. When the timeline next runs, the shard loads its checkpoint, and then calls `open`.
 4. For a restart, the cluster calls `abort`, builds a new replica, and stores it in `successor`.
@@ -131,7 +131,11 @@ class SimulatedEngine(Engine):
         # Only commands can block, so wrap the function in one. It accepts from 1 to UNLIMITED
         # words, and ignores them.
         command = BoundCommand(
-            name, lambda node, words: function(), 1, UNLIMITED, shard.dispatch_table.failures
+            name,
+            lambda node, words: function(),
+            1,
+            UNLIMITED,
+            shard.agreement.dispatch_table.failures,
         )
         command.read = True
 
@@ -269,14 +273,16 @@ class InProcessReplica(NodeService):
             self.shard,
             Recorder(node.store, history, where, saved.command_count, loop),
         )
-        shard.applier.incarnation = number  # by this id, it recognizes its own batches in the log
-        shard.applier.trace_with(Tracer(node.store, recorder))
-        shard.machine_writes.report_failures_with(history.failure)
-        shard.dispatch_table.wrap_read = partial(history.wrap_read, loop)
+        shard.log.applier.incarnation = (
+            number  # by this id, it recognizes its own batches in the log
+        )
+        shard.log.applier.trace_with(Tracer(node.store, recorder))
+        shard.machines.driver.report_failures_with(history.failure)
+        shard.agreement.dispatch_table.wrap_read = partial(history.wrap_read, loop)
 
         # A real node refuses to replay a log through changed code. But a test may well patch a
         # variable that a handler reads.
-        shard.versions.is_lenient = True
+        shard.agreement.versions.chooser.set_lenient(True)
 
         # `is_driven` lets a leader run migrations in the background. `Cluster.upgrade` runs them
         # itself, so that they are complete when it returns.
@@ -313,10 +319,10 @@ class InProcessReplica(NodeService):
         shard, error = self.shard, ClusterDown(f"node {self.number} was restarted")
         self.state.begin_stop()
         self.timers.lead(False)
-        shard.expiry.lead(False)
+        shard.memory.expiry.lead(False)
         self.node.machines.feed.end()
         self.waits.end_all(error)
-        shard.proposer.drop_session(error)
+        shard.paths.proposer.drop_session(error)
         shard.refuse_unsent(error)
         shard.drop_consensus()
         shard.flush_replies()

@@ -31,8 +31,8 @@ WAITING: Final[list[Bug]] = [
         "asleep-behind-snapshot",
         "a blocked client misses elements that a snapshot brought",
         (
-            "_server.shard.shard:Shard._load_ended",
-            "self.dispatch_table.waits.all_touched()",
+            "_server.shard.paths:PathSubsystem.snapshot_loaded",
+            "self._dispatch_table.waits.all_touched()",
             "pass",
         ),
         seeds=0,  # `test_scenarios` has a scene that catches it

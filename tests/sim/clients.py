@@ -219,14 +219,18 @@ class Clients:
         own."""
         service = machine.service
         self.watches += 1
-        name = [service.shard.applier.incarnation, service.shard.proposer.start, -self.watches]
+        name = [
+            service.shard.log.applier.incarnation,
+            service.shard.paths.proposer.start,
+            -self.watches,
+        ]
         writes = [["append", "verdicts", f"{self.watches} "], ["spop", "bag"]]
 
         def enter(*words: Any) -> None:
             if service.front.gate.unavailable() is None and service.host.store.level > 1:
                 call = Call(list(words), SYSTEM_TARGET, Future(words))
                 with fatal_errors():  # as in a connection's turn
-                    service.shard.proposer.write(call, list(words), SYSTEM_TARGET)
+                    service.shard.paths.proposer.write(call, list(words), SYSTEM_TARGET)
 
         enter(WATCH, name, keys, True)
         machine.serving.after(self.random.uniform(0.0, WATCH_SECONDS), enter, EXEC, name, writes)
@@ -256,8 +260,12 @@ class Clients:
             return
         call = SimCall(words, 0, future)
         call.pending = pending
-        call.read_mode = service.shard.read_queue.level(parse_level(pending.level))
-        if self.entered % 2 and service.shard.proposer.is_delegated and service.send_direct(call):
+        call.read_mode = service.shard.paths.read_queue.level(parse_level(pending.level))
+        if (
+            self.entered % 2
+            and service.shard.paths.proposer.is_delegated
+            and service.send_direct(call)
+        ):
             self.simulation.count("direct write")
             return
         service.call(call)
@@ -271,7 +279,7 @@ class Clients:
         if answer is None:
             return False
         self.simulation.count("direct read")
-        pending.index = service.shard.applier.index
+        pending.index = service.shard.log.applier.index
         newest = self.simulation.checks.steps.newest_applied
         require(pending.level not in JUDGED or pending.index >= newest, "a direct read is current")
         future.set(answer.value)
@@ -418,7 +426,7 @@ class SimCall(Call):
     __slots__ = ("pending",)
 
     def deliver(self, value: Any, source: Any) -> None:
-        self.pending.index = self.pending.machine.service.shard.applier.index
+        self.pending.index = self.pending.machine.service.shard.log.applier.index
         super().deliver(value, source)
 
 

@@ -182,7 +182,7 @@ class Diverging:
         self._write(kind)
         self.simulation.check_same_data()
         world.run(world.now + 2 * SYNC_SECONDS)
-        saved = max(victim.service.shard.saving.index for victim in self.victims)
+        saved = max(victim.service.shard.log.saving.index for victim in self.victims)
         self.target = self.random.choice([index for index in self.drawn if index > saved])
         for victim in self.victims:
             victim.is_held = len(self.members) == 1
@@ -232,10 +232,10 @@ class Diverging:
             return False
         shards = [one.service.shard for one in self.members]
         return self.simulation.operator.is_settled() and all(
-            not shard.reader.gate.loading
-            and shard.availability.is_current
-            and not shard.monitor.comparer.differing()
-            and shard.monitor.comparer.agreed_by_all() >= self.target
+            not shard.paths.reader.gate.loading
+            and shard.cluster.availability.is_current
+            and not shard.checks.monitor.comparer.differing()
+            and shard.checks.monitor.comparer.agreed_by_all() >= self.target
             for shard in shards
         )
 

@@ -115,7 +115,7 @@ class Group(run.Simulation):
     @property
     def state(self):
         leader = self.leader()
-        return leader and leader.service.shard.dispatch_table.router.state
+        return leader and leader.service.shard.agreement.dispatch_table.router.state
 
 
 class OwnChecks:
@@ -373,9 +373,10 @@ class Pair:
         return all(
             group.operator.is_settled()
             and all(
-                one.service.shard.dispatch_table.router.state == state for one in group.members()
+                one.service.shard.agreement.dispatch_table.router.state == state
+                for one in group.members()
             )
-            and {one.service.shard.applier.index for one in group.members()}
+            and {one.service.shard.log.applier.index for one in group.members()}
             == {group.leader().raft.log.last}
             for group, state in zip(self.groups, states, strict=True)
         )

@@ -75,7 +75,7 @@ class SimHost:
     @property
     def engine(self) -> Any:
         """Groups read an engine's `members`, which are those of the applier."""
-        return self.service.shard.applier
+        return self.service.shard.log.applier
 
     @property
     def settings(self) -> Settings:
@@ -83,7 +83,7 @@ class SimHost:
 
     @property
     def random(self) -> Any:
-        applier = self.service.shard.applier
+        applier = self.service.shard.log.applier
         other = self.machine.simulation.diverging.other_random(self.machine, applier.index)
         return other or applier.rng
 
@@ -93,7 +93,7 @@ class SimHost:
 
     def request_snapshot(self) -> Future:
         written = Future(("checkpoint",))
-        self.machine.serving.soon(self.service.shard.saving.want, written, None)
+        self.machine.serving.soon(self.service.shard.log.saving.want, written, None)
         return written
 
     def log_info(self, msg: str) -> None:
@@ -524,7 +524,7 @@ class Machine:
         elif self.is_up and not self.serving.is_stopped:
             self.log_event("a write makes it %s", how)
             self.simulation.count(f"write that makes its node {how}")
-            self.service.shard.supervisor.close()  # the mark stays as it is
+            self.service.shard.machines.supervisor.close()  # the mark stays as it is
             self.service.shard.state.consensus = None
             if how == "hang":
                 self.serving.stop()

@@ -210,11 +210,14 @@ class Operator:
                 return f"the cluster does not know that node {machine.nid} has moved"
             if member.role == "learner":
                 return f"node {machine.nid} is still a learner"
-            if machine.service.shard.stall or machine.service.shard.versions.foreign:
+            if (
+                machine.service.shard.agreement.stall
+                or machine.service.shard.agreement.versions.chooser.foreign
+            ):
                 return f"node {machine.nid} needs data of others"
-            if machine.is_hung or machine.service.shard.monitor.is_undecided:
+            if machine.is_hung or machine.service.shard.checks.monitor.is_undecided:
                 return f"node {machine.nid} hangs, or holds its clients"
-            if machine.service.shard.monitor.comparer.differing():
+            if machine.service.shard.checks.monitor.comparer.differing():
                 return f"node {machine.nid} knows of a difference, so a repair is to come"
             if machine.service.shard.state.is_stopping:
                 return f"node {machine.nid} is about to stop"

@@ -28,7 +28,7 @@ from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.link import requests
 from pyraft_fast._server.machine_writes import driver as write_driver
 from pyraft_fast._server.reads import queue as reads
-from pyraft_fast._server.shard import shard
+from pyraft_fast._server.shard import log as log_subsystem
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots import snapshot as serving_snapshot
 from pyraft_fast._server.writes import flow, propose
@@ -88,7 +88,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield node, "Driver", checks.CheckedDriver
     yield node, "RaftConfig", _config(shape)
     yield recovery, "Wal", checks.CheckedWal
-    yield shard, "Applier", checks.CheckedApplier
+    yield log_subsystem, "Applier", checks.CheckedApplier
     # The real process's memory says nothing about a simulated node, and is slow to measure.
     yield footprint, "allocated_bytes", lambda: 0
     yield footprint, "resident_bytes", lambda: (0, 0)

@@ -227,11 +227,11 @@ class Progress:
 
 
 def _is_wary(machine: Machine) -> bool:
-    return machine.is_up and machine.service.shard.takeover.is_wary
+    return machine.is_up and machine.service.shard.machines.takeover.is_wary
 
 
 def _tests_timer(machine: Machine) -> bool:
-    trials = machine.service.shard.supervisor.trials.pending if machine.is_up else ()
+    trials = machine.service.shard.machines.supervisor.trials.pending if machine.is_up else ()
     return any(call.command.startswith(TIMER_FOR) for call in trials)
 
 
@@ -250,8 +250,8 @@ def _waits_unseen(machines: list[Machine]) -> bool:
     Here a window may hold one batch. With the shipped limits, it takes a write of 2 MiB.
     """
     shards = [one.service.shard for one in machines if one.is_up and one.service is not None]
-    is_on_trial = any(shard.supervisor.trials.running for shard in shards)
-    return is_on_trial and any(shard.proposer.flow.unsent_bytes for shard in shards)
+    is_on_trial = any(shard.machines.supervisor.trials.running for shard in shards)
+    return is_on_trial and any(shard.paths.proposer.flow.unsent_bytes for shard in shards)
 
 
 def _health(answers: dict[Machine, Future]) -> str:

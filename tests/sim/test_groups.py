@@ -95,7 +95,7 @@ def test_disputed_slots_are_reported_once_the_dispute_has_lasted(monkeypatch):
     async def scene(pair, first, second):
         while (first := pair.groups[0].leader()) is None or first.nid != "1":
             await asyncio.sleep(0.1)  # only a leader reports, and group 0 hands over to node 1
-        topology = first.service.shard.dispatch_table.router.topology
+        topology = first.service.shard.agreement.dispatch_table.router.topology
         monkeypatch.setattr(type(topology), "disputed", lambda *_: 7)
         for seconds, wanted in (1, ""), (4, "7"):
             await asyncio.sleep(seconds)
@@ -125,7 +125,7 @@ def test_frozen_slots_answer_tryagain_until_the_target_is_back(monkeypatch):
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
         while not getattr(
-            first.service.shard.dispatch_table.router.touched, "holds_clients", False
+            first.service.shard.agreement.dispatch_table.router.touched, "holds_clients", False
         ):
             await asyncio.sleep(0.0001)
         paused = [process for one in target.members() for process in one.pause("both")]
@@ -147,7 +147,7 @@ def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
         move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
         await pair.send(first, ["set", "b", "1"], move)
         while not getattr(
-            first.service.shard.dispatch_table.router.touched, "holds_clients", False
+            first.service.shard.agreement.dispatch_table.router.touched, "holds_clients", False
         ):
             await asyncio.sleep(0.0001)
         second.pause("both")
@@ -169,7 +169,7 @@ def sees_all_nodes_up(router):
 def test_every_node_names_the_new_owner_before_the_source_lets_go(monkeypatch):
     async def scene(pair, first, second):
         node = pair.groups[1].state.directory.groups[1].members[0].id
-        routers = [one.service.shard.dispatch_table.router for one in pair.machines()]
+        routers = [one.service.shard.agreement.dispatch_table.router for one in pair.machines()]
         while not all(map(sees_all_nodes_up, routers)):  # only those that are up are told
             await asyncio.sleep(0.01)
         await pair.send(first, ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node])

@@ -21,20 +21,22 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Words
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.commands.entries import early_pin
+from pyraft_fast._server.upgrades.chooser import Chooser
+from pyraft_fast._server.upgrades.negotiator import Negotiator
 from pyraft_fast._server.upgrades.programs import Function
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import read_small
 
 
-class ReplayingVersions(Versions):
+class ReplayingChooser(Chooser):
     """Also knows level 1, where each node runs its own handlers, and level 2, without a catalog."""
 
     _recorded: Mapping[str, HandlerVersion] = {}
 
     def begin(self, cluster: int) -> None:
         """Read the handlers with which this node ran a log of level 1, from its small file."""
-        path = NodeFile.PROGRAM.path(self.folder, self.host.nid)
+        path = NodeFile.PROGRAM.path(self._folder, self._host.nid)
         match read_small(path, self._disk):
             case [int(noted), dict(commands)] if noted == cluster != 0:
                 with contextlib.suppress(TypeError, ValueError):
@@ -43,20 +45,20 @@ class ReplayingVersions(Versions):
                         name: meaning
                         for name, meaning in meanings.items()
                         if isinstance(meaning, HandlerVersion)
-                        and not self.machines.machine_of(name)
+                        and not self._announcer.machines.machine_of(name)
                     }
         super().begin(cluster)
 
     def _in_force(self) -> Mapping[str, HandlerVersion | Lacking]:
-        return self._recorded if self.host.store.level < rules.AGREEMENTS else super()._in_force()
+        return self._recorded if self._host.store.level < rules.AGREEMENTS else super()._in_force()
 
     def _fits(self, key: str, meaning: HandlerVersion) -> bool:
         """Without a catalog, a class may run on a state that it does not fit, and migrate it."""
-        return self.host.store.level < rules.MACHINE_CATALOG or super()._fits(key, meaning)
+        return self._host.store.level < rules.MACHINE_CATALOG or super()._fits(key, meaning)
 
     def logged(self, target: int, name: str, own: Function | None) -> Function | None:
         """A name such as `orders.add@2` may be in the log before all nodes understood it."""
-        agreement, low = self.host.store.agreement, name.lower()
+        agreement, low = self._host.store.agreement, name.lower()
         key = key_of(target, low)
         if target == SYSTEM_TARGET or agreement.level >= rules.MACHINE_CATALOG:
             return super().logged(target, name, own)
@@ -71,14 +73,21 @@ class ReplayingVersions(Versions):
         mark(refused, source=Source.BUILT_IN)
         return refused
 
+
+class ReplayingNegotiator(Negotiator):
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         """With a rise from level 2, note in the catalog which machines have a state from there.
 
         Nobody asked for that rise, so their Redis clients keep their answers until the next one.
         """
         super()._offer(agreement, changed)
-        for name in self.mine.machines:
+        for name in self._announcer.mine.machines:
             is_rise = agreement.level < rules.MACHINE_CATALOG <= changed.level
-            if is_rise and (version := self.machines.stored_version(name)):
+            if is_rise and (version := self._announcer.machines.stored_version(name)):
                 entry = {"former": [rules.UNRECORDED], "version": version}
                 self.propose([MIGRATE, name, 0, "note", msgspec.json.encode(entry)])
+
+
+class ReplayingVersions(Versions):
+    negotiator_class = ReplayingNegotiator
+    chooser_class = ReplayingChooser

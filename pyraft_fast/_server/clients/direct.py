@@ -29,7 +29,8 @@ from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.rounds import ReadMode
-from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.state import ShardState
 from pyraft_fast.errors import InvariantError, NeedsServingThread, RaftException
 from pyraft_fast.future import CompletedFuture, Future
 from pyraft_fast.read_level import ReadLevel
@@ -59,18 +60,18 @@ class DirectRead:
 class DirectReads:
     """The reads of one node that run in their callers' threads. Any thread may use it."""
 
-    def __init__(self, shard: Shard, front: Front) -> None:
-        self._dispatch_table = shard.dispatch_table
-        self._state = shard.state
+    def __init__(self, front: Front, dispatch_table: DispatchTable, state: ShardState) -> None:
+        self._dispatch_table = dispatch_table
+        self._state = state
         self._front = front
         self._host = front.host
         self._gate = front.gate
-        self._queue = shard.read_queue
+        self._queue = front.reader.read_queue
         self._caller = Caller()
         # Direct reads are off in digest mode `all`, where the `holder` must delay each reply. They
         # are also off with greenlets, which share a thread, so that its locks would not keep them
         # apart.
-        self._is_possible = shard.reader.holder is None and not has_greenlets()
+        self._is_possible = front.reader.holder is None and not has_greenlets()
         self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
         self._table_version = -1
         self._ended_ns = 0  # when the last read ended

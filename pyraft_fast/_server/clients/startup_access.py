@@ -13,16 +13,16 @@ since the last save. A node that starts with such a file allows nothing until it
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from typing import Final
 
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
 from pyraft_fast._commands.words import Words
-from pyraft_fast._server.host import Host
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.shard.cluster import ClusterSubsystem
 from pyraft_fast._server.shard.readiness import Readiness
-from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._storage.disk import Disk
+from pyraft_fast._server.shard.subsystem import Context
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_small
 from pyraft_fast.errors import ClusterDown, Loading, RaftException
@@ -43,18 +43,19 @@ class StartupAccess:
 
     def __init__(
         self,
-        host: Host,
-        loop: asyncio.AbstractEventLoop,
-        folder: str,
-        disk: Disk,
-        shard: Shard,
+        context: Context,
+        cluster: ClusterSubsystem,
+        applier: Applier,
+        stall: ApplyStall,
         readiness: Readiness,
     ) -> None:
-        self._loop, self._disk, self._readiness = loop, disk, readiness
-        self._link, self._roles, self._availability = shard.link, shard.roles, shard.availability
-        self._gate, self._applier, self._stall = shard.reader.gate, shard.applier, shard.stall
+        host = context.host
+        self._loop, self._disk, self._link = context.loop, context.system.disk, context.link
+        self._roles, self._availability = cluster.roles, cluster.availability
+        self._applier, self._stall, self._readiness = applier, stall, readiness
+        self._gate = host.command_gate
         self._users = host.store.databases.users
-        self._path = NodeFile.USERS.path(folder, host.nid)
+        self._path = NodeFile.USERS.path(context.settings.folder, host.nid)
         self._grace_until = float("inf")
         self._cluster = 0
         self.has_copy = False  # True once we know the users from the file, or have caught up

@@ -23,7 +23,7 @@ from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.dispatch.table import nowhere
 from pyraft_fast._server.machine_writes.routing import INSIDE_BITS
-from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.shard.log import LogSubsystem
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
@@ -38,15 +38,15 @@ if TYPE_CHECKING:
 class ClientWatches:
     """The watches of this node's clients. Loop thread only."""
 
-    def __init__(self, front: Front, shard: Shard) -> None:
+    def __init__(self, front: Front, log: LogSubsystem) -> None:
         self._front = front
-        self._shard = shard
+        self._log = log
         self._databases = front.host.store.databases
         watches = front.host.store.watches
         # The store's handler of a logged EXEC calls `execute`. `runs_replicated` tells the store
         # whether the running command runs on all nodes, or is a read on this one.
         watches.execute = self._execute
-        watches.runs_replicated = self._shard.runs_replicated
+        watches.runs_replicated = log.runs_replicated
         self.by_client: dict[Connection, WatchEntry] = {}
         self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
@@ -81,7 +81,7 @@ class ClientWatches:
     def _new(self) -> WatchEntry:
         """A watch with a new id, and no bytes or databases yet. Our session makes the id unique."""
         self._number += 1
-        watch = Watch(self._shard.applier.incarnation, self._front.proposer.start, self._number)
+        watch = Watch(self._log.applier.incarnation, self._front.proposer.start, self._number)
         return WatchEntry(watch, 0, ())
 
     def leave(self, client: Connection) -> WatchEntry | None:
@@ -127,7 +127,7 @@ class ClientWatches:
         # A watch whose EXEC is in flight counts as unused. That is safe, because this node's writes
         # are applied in order, so the UNWATCH comes after that EXEC.
         used = {watched.watch for watched in self.by_client.values()}
-        incarnation = self._shard.applier.incarnation
+        incarnation = self._log.applier.incarnation
         known = [store.watches.of(incarnation) for store in self._databases.all()]
         unused = {watch for watches in known for watch in watches} - used
         if (
@@ -163,7 +163,7 @@ class ClientWatches:
 
         # The nodes compare digests of each command's changes. End that of EXEC here, since each
         # write gets its own.
-        store, applier = node.store, self._shard.applier
+        store, applier = node.store, self._log.applier
         store.tracker.digest.end(EXEC, store.data, store.deadlines)
         # A write's position is that of the EXEC in its entry, with its own number in the high bits.
         place = applier.position
@@ -187,6 +187,6 @@ class ClientWatches:
 
     def _run(self, words: Words, position: int) -> object:
         """Run one write of the transaction. Its position seeds its random numbers."""
-        self._shard.applier.position = position
+        self._log.applier.position = position
         target, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
-        return self._shard.applier.run_inner(target, words)
+        return self._log.applier.run_inner(target, words)

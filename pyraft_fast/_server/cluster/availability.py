@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.digests.monitor import DivergenceMonitor
 from pyraft_fast._server.dispatch.rounds import Barrier
+from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
@@ -19,32 +20,46 @@ from pyraft_fast.future import Future
 
 
 class AvailabilityOwner(Protocol):
-    """The service, which has the clients."""
+    def caught_up_changed(self) -> None:
+        """`is_current` has changed."""
 
-    def caught_up_changed(self) -> None: ...
-    def resume(self) -> None: ...
+    def resume_senders(self) -> None:
+        """Go on with the clients whose commands had to wait."""
+
+    def availability_changed(self) -> None:
+        """The result of `may_compute` may have changed."""
+
+
+class Standing(NamedTuple):
+    """The parts that know whether this node's data can be used."""
+
+    state: ShardState
+    roles: Roles
+    clocks: Clocks
+    versions: Versions
+    stall: ApplyStall
+    monitor: DivergenceMonitor
 
 
 class Availability:
-    """Opens and closes the paths of reads and writes. Other threads may only read `is_current`."""
+    """Opens and closes the paths of reads and writes. Other threads may only read `is_current`.
+
+    It derives its decisions from the other parts, so it must be told after they have changed.
+    """
 
     def __init__(
         self,
+        host: Host,
         loop: asyncio.AbstractEventLoop,
-        state: ShardState,
-        roles: Roles,
-        versions: Versions,
-        clocks: Clocks,
-        monitor: DivergenceMonitor,
-        stall: ApplyStall,
+        standing: Standing,
         reader: Reader,
-        arm: Callable[[], None],
+        sweep_soon: Callable[[], None],
         owner: AvailabilityOwner,
-        on_update: Callable[[], None],
     ) -> None:
-        self._loop, self._arm, self._owner = loop, arm, owner
-        self._state, self._roles, self._on_update = state, roles, on_update
-        self._versions, self._clocks, self._monitor, self._stall = versions, clocks, monitor, stall
+        self._store, self._loop, self._sweep_soon, self._owner = host.store, loop, sweep_soon, owner
+        self._state, self._roles, self._clocks = standing.state, standing.roles, standing.clocks
+        self._versions, self._stall = standing.versions, standing.stall
+        self._monitor = standing.monitor
         self._reader, self._read_queue, self._proposer = reader, reader.read_queue, reader.proposer
         self.is_current = False  # it has caught up with the log since its data were replaced
         self._barrier: Barrier | None = None
@@ -56,7 +71,7 @@ class Availability:
 
     def update_serving(self) -> None:
         """Serve if both the leader and the cluster's time are known."""
-        is_settled = self._clocks.is_settled and not self._versions.machines.is_switching
+        is_settled = self._clocks.is_settled and not self._versions.announcer.machines.is_switching
         self._read_queue.set_serving(self._roles.current.serving and is_settled)
         self._let_write()
 
@@ -67,13 +82,13 @@ class Availability:
         else:
             self._reader.gate.loading = False
             self._reader.go_on()
-            self._owner.resume()
+            self._owner.resume_senders()
         self._let_write()
 
     def begin_load(self) -> None:
         """Hold clients, because a snapshot is about to replace the data."""
         self._set_current(False)
-        self._state.is_loading = True
+        self._state.begin_load()
         self._hold()
 
     def may_compute(self) -> bool:
@@ -85,7 +100,7 @@ class Availability:
 
     def _hold(self) -> None:
         self._reader.begin_load(self._loop.time())
-        self._arm()
+        self._sweep_soon()
 
     def _holds_clients(self) -> bool:
         return self._is_blocked() or self._monitor.is_undecided or not self._state.is_whole()
@@ -96,7 +111,7 @@ class Availability:
         A write could then take effect elsewhere without an answer here. A leader is exempt: it
         disables such commands through the log before it accepts any write.
         """
-        is_foreign = self._versions.foreign and self._roles.current.role != "leader"
+        is_foreign = self._versions.chooser.foreign and self._roles.current.role != "leader"
         return bool(self._stall or is_foreign)
 
     def _let_write(self) -> None:
@@ -113,13 +128,13 @@ class Availability:
             elif self._barrier is None:
                 self._barrier = Barrier(self._read_queue.linearizable)
                 self._barrier.future.add_serving_callback(self._barrier_passed)
-        may_answer = self.is_current or not self._versions.mine.offers
-        is_too_old = self._versions.host.store.level < LEVEL_MIN
-        self._proposer.why_held = self._versions.why_too_old if serving else str
+        may_answer = self.is_current or not self._versions.announcer.mine.offers
+        is_too_old = self._store.level < LEVEL_MIN
+        self._proposer.why_held = self._versions.negotiator.why_too_old if serving else str
         self._proposer.set_serving(
             serving and may_answer and not (is_too_old or self._is_blocked())
         )
-        self._on_update()
+        self._owner.availability_changed()
 
     def _barrier_passed(self, done: Future) -> None:
         self._barrier = None
@@ -129,6 +144,6 @@ class Availability:
 
     def _set_current(self, is_current: bool) -> None:
         if is_current != self.is_current:
-            self.is_current = self._versions.is_current = is_current
-            self._loop.call_soon(self._versions.caught_up_changed)
+            self.is_current = is_current
+            self._versions.set_current(is_current)
             self._owner.caught_up_changed()

@@ -63,7 +63,7 @@ class Clocks:
         self._on_settled = on_settled
         self.is_settled = False
         self.shift_ms: int | None = None  # of this host, as consensus last said
-        self.voters = 1
+        self._voters = 1
         self._leads = False
         self._is_sure = True
         self._since = 0.0  # when this node began to lead
@@ -82,6 +82,9 @@ class Clocks:
         if self._steady_to_log_ms is None:
             return self._host.store.now_ms
         return self._steady_ms() + self._steady_to_log_ms
+
+    def set_voters(self, count: int) -> None:
+        self._voters = count
 
     def role_changed(self, leads: bool, serves: bool) -> None:
         """A new leader must establish the time before it serves."""
@@ -121,7 +124,7 @@ class Clocks:
             return
         before, self.shift_ms = self.shift_ms, status["clock_shift_ms"]
         if before is not None and abs(self.shift_ms - before) > MOVED_MS:
-            self._versions.announce()
+            self._versions.announcer.announce()
         self._steady_to_log_ms = status["clock_ms"] - status["steady_ms"]
         self._is_sure = status["clock_is_sure"]
         if not self._follows_wall:
@@ -135,7 +138,7 @@ class Clocks:
         if self.shift_ms is None or (self.is_settled and self._loop.time() < self._stale_until):
             return
         in_force = self._host.store.shift_ms
-        majority = majority_shift({**self._others(), "": self.shift_ms}, self.voters)
+        majority = majority_shift({**self._others(), "": self.shift_ms}, self._voters)
         ahead = 0 if majority is None else majority - in_force
         if self._is_sure:
             self._settle(0)
@@ -152,7 +155,7 @@ class Clocks:
             self._differs_since = None
         elif self._is_confirmed(majority, self.shift_ms):
             self._differs_since = None
-            self._versions.propose_shift(majority)
+            self._versions.negotiator.propose_shift(majority)
 
     def _is_confirmed(self, majority: int, own: int) -> bool:
         """Whether a majority still has this shift, in reports that came after it was first seen.
@@ -162,7 +165,7 @@ class Clocks:
         now = self._loop.time()
         if self._differs_since is None or now > self._differs_since + REPORT_SECONDS:
             self._differs_since = now
-        again = majority_shift({**self._others(self._differs_since), "": own}, self.voters)
+        again = majority_shift({**self._others(self._differs_since), "": own}, self._voters)
         return not self._is_sure or (again is not None and abs(again - majority) <= TOGETHER_MS)
 
     def _others(self, since: float = -inf) -> Mapping[str, int]:
@@ -171,7 +174,7 @@ class Clocks:
         Example: in a new cluster, node 1 leads and sets the log's clock. Nodes 2 and 3 have just
         reported that their wall clocks are 57 years ahead of it.
         """
-        others = self._versions.peers.shifts(since)
+        others = self._versions.announcer.peers.shifts(since)
         if not self._is_sure:
             return others
         latest = self._host.store.shift_ms + UNSET_MS

@@ -37,6 +37,10 @@ class Roles:
         self.reported = now
         self.show()
 
+    def retire(self) -> None:
+        """Show no role from now on, without telling anyone, because the node has stopped."""
+        self.current = RoleStatus(NO_ROLE.role, self.current.term, "", "", False)
+
     def show(self) -> None:
         """Act on the reported role, as far as the applied log allows."""
         before = self.current

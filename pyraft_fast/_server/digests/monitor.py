@@ -288,7 +288,7 @@ class DivergenceMonitor:
             self._state.fail(reason, EXIT_DIVERGED)
 
         self.hold(is_wrong=True)
-        self._state.is_halted = True
+        self._state.halt()
         self._host.log_error(f"{text}; no longer serving clients")
         try:
             mark_diverged(self._folder, self._host.nid, text, self._disk)

@@ -12,7 +12,7 @@ This exception does not apply with `--on-divergence stop`, or under `pyraft-fast
 
 `pyraft-fast dev` is the development mode, which restarts the nodes after each edit. There the
 records have a second use: an edited handler may replay the log for as long as its outcomes match
-them. `Versions.set_comparing` turns that on and off.
+them. `Chooser.set_comparing` turns that on and off.
 
 An outcome consists of two digests: `machines` for the commands of machines, and `keys` for all
 others. A record also names the index of the record before it, and so states that the entries in
@@ -121,7 +121,7 @@ class OutcomeLog:
         self.unwritten: list[bytes] = []  # encoded records, for `write`
         self._will_sync = False  # a sync is scheduled or running
         self._warned: set[str] = set()
-        stall.may_have_run = self._may_have_run
+        stall.know_earlier_runs(self._may_have_run)
 
     def _may_have_run(self, index: int) -> bool:
         """Whether an earlier run may have applied this entry. Without outcomes, any may have."""
@@ -147,15 +147,19 @@ class OutcomeLog:
         # replaced the files.
         self._program_files.read()
         self._versions.refresh()
-        if not all(map(self._versions.machines.machine_of, self._versions.mine.offers)):
+        if not all(
+            map(self._versions.announcer.machines.machine_of, self._versions.announcer.mine.offers)
+        ):
             self._program_files.loaded()
-        self._versions.set_comparing(is_under_dev() and snapshot_index < self.recorded_index)
+        self._versions.chooser.set_comparing(
+            is_under_dev() and snapshot_index < self.recorded_index
+        )
 
     def skip_to(self, index: int) -> None:
         """Continue after `index`, because a snapshot of that entry has been loaded."""
         self._since = index
         if index >= self.recorded_index:
-            self._versions.set_comparing(False)
+            self._versions.chooser.set_comparing(False)
 
     def check(self, index: int, term: int) -> None:
         """Compare the outcome of the entry that was just applied, or else record it.
@@ -169,7 +173,7 @@ class OutcomeLog:
             must_record = self._check_replayed(index, term, machines, keys)
             if index == self.recorded_index:
                 # From here on, no record would catch an edited handler.
-                self._versions.set_comparing(False)
+                self._versions.chooser.set_comparing(False)
 
         if must_record and self._files is not None:
             self.unwritten.append(self._files.encode(self._since, index, term, machines, keys))
@@ -199,8 +203,8 @@ class OutcomeLog:
         the first run.
         """
         versions = self._versions
-        has_run_edits = not versions.accepted.keys().isdisjoint(versions.used)
-        if not has_run_edits or versions.may_accept or not is_under_dev():
+        has_run_edits = not versions.chooser.accepted.keys().isdisjoint(versions.chooser.used)
+        if not has_run_edits or versions.chooser.may_accept or not is_under_dev():
             return False
         # In each database, `unchecked` maps such containers' keys to the handlers that read them.
         stores = self._host.store.databases.selectable()
@@ -213,7 +217,7 @@ class OutcomeLog:
         has run to its end, so the node could go on from there if the operator accepts the results.
         """
         error = CannotApply(text, index, is_begun=True, is_applied=True, cure=cure)
-        self._stall.after_entry = partial(_raise, error)
+        self._stall.defer(partial(_raise, error))
 
     def _excuse_or_stall(self, index: int, is_machine: bool) -> bool:
         """Handle an outcome that differs from the record. Return whether the node may go on.
@@ -229,14 +233,14 @@ class OutcomeLog:
         # A single node only warns if an unedited handler may be the cause, since that may simply
         # have read the clock. `is_plain` says that handlers have run and that no machine differs.
         is_plain = self._outcome.has_handlers and not is_machine
-        is_edited = any(has_command(versions.on_trial, name) for name in names)
+        is_edited = any(has_command(versions.chooser.on_probation, name) for name in names)
         is_strict = self._settings.on_divergence == "stop" or is_under_dev()
-        only_warns = is_plain and not (is_edited or is_strict or versions.has_others)
+        only_warns = is_plain and not (is_edited or is_strict or versions.announcer.has_others)
         if only_warns and (changed := self._program_files.changed()):
             text += f", and the code of {', '.join(changed[:NAMES_SHOWN])} has changed since"
             only_warns, is_edited = False, True
 
-        if not (versions.may_accept or only_warns):
+        if not (versions.chooser.may_accept or only_warns):
             self._stall_after(index, text, EDIT_CURE if is_edited else CURE)
             return False
 
@@ -246,7 +250,7 @@ class OutcomeLog:
             self._host.log_warn(
                 f"{text}, so acknowledged data have changed; a write handler must depend on "
                 "nothing but its arguments and the data (see node.now() and node.random)"
-                + ("" if versions.may_accept else advice)
+                + ("" if versions.chooser.may_accept else advice)
             )
         return True
 
@@ -268,7 +272,7 @@ class OutcomeLog:
         """Write the new records, before the replies to their entries are sent."""
         # Record the checksums of the program's files only after the replay has passed. If it fails
         # because of an edit, the next start must see that edit too, or it would merely warn.
-        is_replayed = self._since > self.recorded_index or self._versions.may_accept
+        is_replayed = self._since > self.recorded_index or self._versions.chooser.may_accept
         if is_replayed and self._outcome.has_handlers:
             try:
                 self._program_files.record()

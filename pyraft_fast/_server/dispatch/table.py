@@ -268,7 +268,7 @@ class DispatchTable:
             return None
         if spec.keys == NO_KEYS:
             return no_keys(spec.name)
-        return self._versions.need(GROUPED_HANDLERS, spec.name)
+        return self._versions.negotiator.need(GROUPED_HANDLERS, spec.name)
 
     def _for_calls(self, spec: CommandSpec, target: int) -> BoundCommand:
         """Build the command for new calls.
@@ -327,7 +327,7 @@ class DispatchTable:
             command.grows = partial(may_grow, spec, self._host)
 
     def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
-        error = self._versions.need(level_for(words), name)
+        error = self._versions.negotiator.need(level_for(words), name)
         if error is not None:
             raise error
 
@@ -387,7 +387,7 @@ class DispatchTable:
 
     def is_machine_write(self, name: str) -> bool:
         """Whether a name is a machine's write at this point of the log."""
-        return self._versions.is_computed(0, name)
+        return self._versions.chooser.is_computed(0, name)
 
     def make_failure(self, name: str, error: BaseException) -> RaftException:
         """Count and log the exception of a machine's write, and return its caller's error."""
@@ -397,11 +397,13 @@ class DispatchTable:
     def _logged_spec(self, worker_offset: int, name: str) -> CommandSpec | None:
         """Return the spec that a name has at this point of the log, or None if we lack it."""
         spec = self._spec(worker_offset, name)
-        if self._versions.is_computed(worker_offset, name):  # a machine's write, with its result
+        if self._versions.chooser.is_computed(
+            worker_offset, name
+        ):  # a machine's write, with its result
             shown = name.lower() if worker_offset else unpinned(name.lower())
             answer = self._answer_machine_write
             return CommandSpec(shown, answer, WRITE, source=Source.BUILT_IN, applied=answer)
-        function = self._versions.logged(
+        function = self._versions.chooser.logged(
             worker_offset, name, None if spec is None else spec.function
         )
         if worker_offset == SYSTEM_TARGET:
@@ -438,14 +440,14 @@ class DispatchTable:
     @property
     def has_used_program(self) -> bool:
         """Whether the log has needed the program's code since `used_anew`."""
-        return bool(self._versions.used)
+        return bool(self._versions.chooser.used)
 
     def used_anew(self) -> None:
         """A snapshot begins: start recording which handler versions the log uses after it.
 
         A use is recorded when a command is looked up, so the caches have to be emptied too.
         """
-        self._versions.used.clear()
+        self._versions.chooser.forget_used()
         self.logged.clear()
         self._logged_by_target.clear()
         self.digested.clear()

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, TypeAlias
 
 from pyraft_fast._commands.state.computed import system_command
-from pyraft_fast._ipc.pipe import ExecutedBatch
+from pyraft_fast._ipc.pipe import ExecutedBatch, Ready
 from pyraft_fast._ipc.readiness import KEEP_LEAD
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.link.requests import Requests
@@ -50,9 +50,13 @@ class Link:
 
     def _start(self) -> None:
         try:
-            self._state.consensus = self._spawn(self._loop, self._events)
+            self._state.attach_consensus(self._spawn(self._loop, self._events))
         except (OSError, RaftException) as error:
             self._state.fail(f"the consensus process cannot be started: {error}", 1)
+
+    def opened(self, ready: Ready) -> None:
+        """The process has opened its files."""
+        self.cluster = ready.cluster
 
     def ask(self, future: Future, request: ConsensusRequest) -> None:
         """Pass a request on to consensus."""

@@ -29,6 +29,10 @@ class Members(NamedTuple):
     removed: tuple[int, ...]
     ancestors: tuple[int, ...] = ()  # the clusters that it was made from, with its parent last
 
+    @property
+    def voter_count(self) -> int:
+        return sum(member.role == "voter" for member in self.members)
+
 
 NOBODY = Members(0, (), ())
 _LAYOUT: Final = tuple[int, tuple[MemberInfo, ...], tuple[int, ...], object]

@@ -23,7 +23,7 @@ from pyraft_fast._native._memory import Uses
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.memory.eviction import Evictor
-from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._server.upgrades.announcer import Announcer
 from pyraft_fast._server.writes.propose import Proposer
 
 POLL_SECONDS: Final = 0.1
@@ -68,7 +68,7 @@ class Memory:
         loop: asyncio.AbstractEventLoop,
         settings: Settings,
         evictor: Evictor,
-        versions: Versions,
+        announcer: Announcer,
         system: System,
         owner: MemoryOwner,
         proposer: Proposer,
@@ -79,7 +79,7 @@ class Memory:
         self._loop = loop
         self._settings = settings
         self._evictor = evictor
-        self._versions = versions
+        self._announcer = announcer
         self._leader = ""
         self._timer: asyncio.TimerHandle | None = None
         self._check_at = 0.0  # when the timer fires
@@ -163,7 +163,7 @@ class Memory:
             self._full_since = self._loop.time()
         is_burst = is_full and evicts and self._loop.time() < self._full_since + BURST_SECONDS_MAX
         if is_full != before.is_full or self.fill.is_over != before.is_over:
-            self._versions.announce()
+            self._announcer.announce()
             self._owner.full_changed()
         leader = self._leaders_fill()
         gate, level = self._host.command_gate, self._host.store.level
@@ -181,7 +181,7 @@ class Memory:
     def _leaders_fill(self) -> MemoryStatus:
         if self._leads:
             return self.fill
-        fill, _ = self._versions.peers.fills().get(self._leader, (MemoryStatus(), 0.0))
+        fill, _ = self._announcer.peers.fills().get(self._leader, (MemoryStatus(), 0.0))
         return fill
 
     def _warn(self, share: float, consequence: str) -> None:
@@ -236,7 +236,7 @@ class Memory:
 
     def _will_hand_over(self) -> bool:
         """A node that was full when it won must not shrink everyone's data to its own limit."""
-        peers = self._versions.peers
+        peers = self._announcer.peers
         if not (self.fill.is_over and peers.members and self._loop.time() < self._evict_from):
             return False
         fills = [fill.is_over for fill, _ in peers.fills().values()]
@@ -248,7 +248,7 @@ class Memory:
 
     def _ahead(self, share: float) -> float:
         """How much fuller than this node the fullest other node is, capped at AHEAD_MAX."""
-        fills = self._versions.peers.fills()
+        fills = self._announcer.peers.fills()
         for nid, (fill, at) in fills.items():
             if self._received.get(nid, (0.0, 0.0))[1] != at:
                 self._received[nid] = fill.permille / 1000 - share, at

@@ -230,7 +230,7 @@ class Engine:
         if (info := self._reported()) is not None:
             return int(info.get("index", 0))
         service = self._service
-        return service.shard.applier.index if service is not None else 0
+        return service.shard.log.applier.index if service is not None else 0
 
     @property
     def snapshot_index(self) -> int:
@@ -244,7 +244,7 @@ class Engine:
     def members(self) -> Members:
         """The membership as of the last entry applied in this process, even if `remote` is set."""
         service = self._service
-        return service.shard.applier.members if service is not None else NOBODY
+        return service.shard.log.applier.members if service is not None else NOBODY
 
     def cluster(self) -> int:
         """The id of the cluster whose changes `node.changes` reports, or 0 if not known yet."""
@@ -265,7 +265,7 @@ class Engine:
         # numbers may repeat. Do not warn during a replay, since the level may have risen later.
         if not store.databases.seed and store.tracker.handler and service.availability.is_current:
             store.databases.warnings.warn(store.tracker.handler, REPEATING_NUMBERS)
-        return service.shard.applier.rng
+        return service.shard.log.applier.rng
 
     @property
     def started_ms(self) -> int:
@@ -281,7 +281,9 @@ class Engine:
     @property
     def hung(self) -> str:
         """Describe the write in which the serving thread is stuck, or return ""."""
-        return "" if self._service is None else self._service.shard.watchdog.write_watch.hung
+        return (
+            "" if self._service is None else self._service.shard.machines.watchdog.write_watch.hung
+        )
 
     def info(self) -> dict[str, Any]:
         """The fields for INFO; see `_commands.admin.info`."""
@@ -491,7 +493,7 @@ class Engine:
         self._host.store.tracker.reserve(service.is_in_programs_callback)
 
         try:
-            service.shard.watchdog.start()
+            service.shard.machines.watchdog.start()
             while not service.stopped.done():
                 try:
                     loop.run_forever()
@@ -501,7 +503,7 @@ class Engine:
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:
-            service.shard.watchdog.stop()
+            service.shard.machines.watchdog.stop()
             asyncio.set_event_loop(None)
             loop.close()
             self._host.store.tracker.reserve(None)
@@ -516,7 +518,7 @@ class Engine:
         machine's timer that calls `shutdown` would run on each new leader, and stop them all.
         """
         if self._service is not None and self.in_loop():
-            self._service.shard.supervisor.shutdown_asked()
+            self._service.shard.machines.supervisor.shutdown_asked()
 
     def stop_with_all(self) -> None:
         """Make `stop` wait for the other nodes' last writes, because they are stopping, too."""
@@ -575,7 +577,7 @@ class Engine:
         self._release_resources()
         if self._service is not None:
             self._service.front.release_sockets()
-            self._service.shard.supervisor.forked()
+            self._service.shard.machines.supervisor.forked()
             if not self.in_direct_read():
                 self._service.direct.thread = 0  # another thread's read does not go on in the child
 
@@ -664,9 +666,11 @@ class Engine:
                 return future
 
         if service is not None and level is not None:
-            call.read_mode = service.shard.read_queue.level(level)
+            call.read_mode = service.shard.paths.read_queue.level(level)
         is_delegated = (
-            service is not None and self._loop is not None and service.shard.proposer.is_delegated
+            service is not None
+            and self._loop is not None
+            and service.shard.paths.proposer.is_delegated
         )
         # `send_direct` knows only the commands of target 0. And the queue must be empty, or this
         # write would overtake calls that the serving thread has yet to see.
@@ -703,7 +707,9 @@ class Engine:
         """
         # For an unknown name this is None, and the gate supplies the error.
         command: Any = (
-            service.shard.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
+            service.shard.agreement.dispatch_table.find_at(call.target, call.words[0])
+            if call.words
+            else None
         )
         # `whole` is the command itself or, for one such as BLPOP, its attempt without blocking. The
         # verdict is None if the command may run.
@@ -750,16 +756,16 @@ class Engine:
         # wait for the GIL. So we send them ourselves with `end_turn`, unless `take_turn` returns
         # False because that is scheduled anyway.
         shard = service.shard
-        sends, asks = shard.proposer.take_turn(), shard.read_queue.take_turn()
+        sends, asks = shard.paths.proposer.take_turn(), shard.paths.read_queue.take_turn()
         try:
             for _ in range(min(len(calls), CALLS_PER_TURN)):
                 service.call(calls.popleft())
             shard.flush_replies()
         finally:
             if sends:
-                shard.proposer.end_turn()
+                shard.paths.proposer.end_turn()
             if asks:
-                shard.read_queue.end_turn()
+                shard.paths.read_queue.end_turn()
 
         if calls and self._loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
@@ -822,7 +828,10 @@ class Engine:
             # that is down may keep `is_settling` true, so that counts only shortly after the start.
             indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
-            if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling():
+            if (
+                age < SETTLE_SECONDS_MAX
+                and service.shard.agreement.versions.negotiator.is_settling()
+            ):
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
             elif indexing and self._indexed is not service:  # only a starting node waits for that
                 future.set(TryAgain(indexing))
@@ -857,7 +866,7 @@ class Engine:
                 lambda node, words: function(),
                 1,
                 UNLIMITED,
-                service.shard.dispatch_table.failures,
+                service.shard.agreement.dispatch_table.failures,
             )
             command.read = True
             waiting = service.waits.begin(command, [name], 0)
@@ -920,7 +929,7 @@ class Engine:
         """Read the digests of what handlers and scripts did in the entries `first` to `last`."""
         future = Future(("outcomes",))
         return self._in_loop_soon(
-            future, lambda service: future.set(service.shard.outcomes.export(first, last))
+            future, lambda service: future.set(service.shard.checks.outcomes.export(first, last))
         )
 
     def survey_answers(self) -> Future:

@@ -79,10 +79,12 @@ class GroupReplica(Replica):
     def __init__(self, service: GroupHost) -> None:
         shard = self._shard = service.shard
         host = cast(ReplicaHost, service.host)
-        super().__init__(host, service.settings, service.loop, shard.dispatch_table.router)
+        super().__init__(
+            host, service.settings, service.loop, shard.agreement.dispatch_table.router
+        )
         self.agent: Agent | None = None
-        self._service, self._gate, self._link = service, shard.reader.gate, shard.link
-        self._availability, self._state = shard.availability, shard.state
+        self._service, self._gate, self._link = service, shard.paths.reader.gate, shard.link
+        self._availability, self._state = shard.cluster.availability, shard.state
         # Whether `_changed` has seen this group join, and has seen it be a group at all. They make
         # sure that we check the early clients once, and announce the change once.
         self._has_joined = self._is_grouped = False
@@ -125,7 +127,7 @@ class GroupReplica(Replica):
 
     def _retire_machines(self) -> None:
         """Become what `--group` would have made this node, since only group 0 runs machines."""
-        self._shard.versions.retire_machines()
+        self._shard.agreement.versions.announcer.retire_machines()
         self._service.timers.retire()
         # The program may have called a machine already. Such calls wait until the node has caught
         # up, so none has run yet.
@@ -256,11 +258,11 @@ class GroupReplica(Replica):
         return self._shard.role.leader_nid
 
     def used_bytes(self) -> int:
-        return int(self._shard.memory.info()["used_memory"])
+        return int(self._shard.memory.limit.info()["used_memory"])
 
     def members(self) -> list[dict[str, Any]]:
         peers = {peer.get("nid"): peer for peer in self._service.status.get("peers", [])}
-        members = self._shard.applier.members.members
+        members = self._shard.log.applier.members.members
         return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
 
     def why_not_ready(self) -> str:
@@ -271,7 +273,7 @@ class GroupReplica(Replica):
 
     def write(self, words: Words, target: int) -> Future:
         """Propose a write on behalf of a command that the gate has admitted before."""
-        command = self._shard.dispatch_table.find_at(target, words[0])
+        command = self._shard.agreement.dispatch_table.find_at(target, words[0])
         if command is None or not command.write:
             raise unknown_command(words)
         call = Call(words, target, Future(words))
@@ -279,7 +281,7 @@ class GroupReplica(Replica):
         return call.future
 
     def catch_up(self) -> Future:
-        return self._shard.reader.catch_up()
+        return self._shard.paths.reader.catch_up()
 
     def transfer(self, nid: str) -> Future:
         done = Future(("transfer",))
@@ -287,7 +289,7 @@ class GroupReplica(Replica):
         return done
 
     def want_level(self, level: int) -> None:
-        self._shard.versions.want(level)
+        self._shard.agreement.versions.negotiator.want(level)
 
     def resume_clients(self) -> None:
         self._service.front.resume()

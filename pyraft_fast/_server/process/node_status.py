@@ -31,7 +31,7 @@ def known_members(service: NodeService) -> list[MemberInfo]:
     shard = service.shard
     is_out = shard.role.role == REMOVED
     nid = service.settings.nid
-    return [m for m in shard.applier.members.members if not (is_out and m.nid == nid)]
+    return [m for m in shard.log.applier.members.members if not (is_out and m.nid == nid)]
 
 
 def members_of(service: NodeService) -> list[dict[str, object]]:
@@ -82,7 +82,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
     """Return statistics of clients, commands, memory and timers. `command_stats` is not a copy."""
     shard, stats = service.shard, service.front.stats
     return {
-        **shard.memory.info(),
+        **shard.memory.limit.info(),
         "waiting_clients": service.waits.count_parked(),
         "connections_total": stats.connections,
         "connections_rejected": stats.rejected,
@@ -93,10 +93,10 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "connected_clients": len(service.front.clients),
         "clients_max": service.front.clients_max,
         "evicted_clients": stats.evicted,
-        "command_stats": shard.dispatch_table.command_stats,
-        "stage_times": {**shard.machine_writes.times},  # of the steps of machines' writes
+        "command_stats": shard.agreement.dispatch_table.command_stats,
+        "stage_times": {**shard.machines.driver.times},  # of the steps of machines' writes
         # Commands that reached no handler.
-        "other_stats": (shard.dispatch_table.unknown, shard.proposer.refused),
+        "other_stats": (shard.agreement.dispatch_table.unknown, shard.paths.proposer.refused),
         "timers": service.timers.counts,
         "tracking_total_keys": service.host.store.changes.tracking.count_keys(),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
@@ -105,7 +105,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
 
 def _writes_refused(service: NodeService) -> str:
     """Return why this node refuses writes although it may serve reads, or "" if it does not."""
-    gate, fill = service.front.gate, service.shard.memory.fill
+    gate, fill = service.front.gate, service.shard.memory.limit.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
 
@@ -150,7 +150,7 @@ def gather_cluster(service: NodeService | None) -> dict[str, Any]:
         "process_id": os.getpid(),
         "state": LETTERS.get(role.role, "c"),
         "term": role.term,
-        "index": service.shard.applier.index,
+        "index": service.shard.log.applier.index,
         "snapshot_index": service.saving.index,
         "leader_nid": role.leader_nid,
         "leader_addr": role.leader_addr,
@@ -183,25 +183,27 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     found.update(
         # Redis' run id has 40 hex digits. Ours changes with the process id or the incarnation, so
         # it survives a restart with the same files and pid, as in a container.
-        run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        run_id=f"{shard.log.applier.incarnation:020x}{os.getpid():020x}"[-40:],
         # Consensus reports the id at its start, in the log and in its status. Each source is 0
         # until we have had the id from it.
-        cluster=service.link.cluster or shard.applier.members.cluster or status.get("cluster", 0),
-        incarnation=shard.applier.incarnation,
+        cluster=service.link.cluster
+        or shard.log.applier.members.cluster
+        or status.get("cluster", 0),
+        incarnation=shard.log.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
-        handlers_failed=sum(shard.dispatch_table.failures.values()),
+        handlers_failed=sum(shard.agreement.dispatch_table.failures.values()),
         # Commands that have hung or crashed a node, and whose calls are now tried in a fork first.
-        commands_isolated=shard.supervisor.suspects.guilty_commands(),
-        leader_busy_with=shard.supervisor.suspects.slow_call_on(role.leader_nid),
-        callbacks_failed=shard.events.callbacks.failures,
+        commands_isolated=shard.machines.supervisor.suspects.guilty_commands(),
+        leader_busy_with=shard.machines.supervisor.suspects.slow_call_on(role.leader_nid),
+        callbacks_failed=shard.cluster.events.callbacks.failures,
         # The replay after a start or a snapshot counts as loading, but a later lag does not.
         loading=service.front.gate.loading
         or (service.readiness.is_replaying and not service.availability.is_current),
         **_snapshots(service),
-        log_commands=shard.applier.commands,
+        log_commands=shard.log.applier.commands,
         role=_displayed_role(role.role, settings.nid, members),
         # We may have applied entries that were committed after the last status.
-        commit_index=max(shard.applier.index, int(status.get("commit", 0) or 0)),
+        commit_index=max(shard.log.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         serving=role.serving,
         leaderless_seconds=_leaderless_seconds(service),
@@ -217,11 +219,11 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         ids_claimed="; ".join(status.get("ids_claimed", [])),  # ids that two nodes use
         consensus_pid=consensus.pid if consensus is not None else 0,
         consensus_restarts=service.link.restarts.total,
-        **{f"reads_{level}": count for level, count in shard.read_queue.reads.items()},
-        pending_batches=shard.proposer.pending_batches,
-        **shard.monitor.info(),
-        **shard.versions.info(),
-        clock_off_ms=shard.clocks.off_ms,
+        **{f"reads_{level}": count for level, count in shard.paths.read_queue.reads.items()},
+        pending_batches=shard.paths.proposer.pending_batches,
+        **shard.checks.monitor.info(),
+        **shard.agreement.versions.info(),
+        clock_off_ms=shard.cluster.clocks.off_ms,
         **service.readiness.info(),
         drill=int(service.settings.drill),
         machines_stranded=", ".join(service.grouping.stranded_machines()),

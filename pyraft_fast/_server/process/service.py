@@ -124,9 +124,9 @@ class NodeService:
         )
         self.state = shard.state
         self.link = shard.link
-        self.availability = shard.availability
-        self.saving = shard.saving
-        self._sweep_soon = shard.housekeeping.sweep_soon  # schedules the check for timeouts
+        self.availability = shard.cluster.availability
+        self.saving = shard.log.saving
+        self._sweep_soon = shard.context.sweep_soon  # schedules the check for timeouts
 
         # A command such as CLIENT KILL may reach another node through a load balancer, and its id
         # must not match a client there. So each start counts client ids from a random number. They
@@ -134,47 +134,55 @@ class NodeService:
         last_id = system.new_rng().randrange(2**50, 2**52)
         front = self.front = Front(
             loop,
-            shard.dispatch_table,
-            shard.reader,
+            shard.agreement.dispatch_table,
+            shard.paths.reader,
             flush_soon=shard.turn.flush_soon,
             members=self._members,
             last_id=last_id,
         )
-        self.direct = DirectReads(shard, front)
-        self.readiness = Readiness(host, loop, settings, shard)
+        self.direct = DirectReads(front, shard.agreement.dispatch_table, shard.state)
+        self.readiness = Readiness(
+            shard.context,
+            shard.agreement,
+            shard.checks,
+            shard.paths,
+            shard.log,
+            shard.cluster,
+            shard.memory,
+        )
         self.timers = TimerDriver(
             host,
             loop,
-            shard.versions.machines,
+            shard.agreement.versions.announcer.machines,
             submit=lambda words, answer: self.call(Call(words, 0, answer)),
-            log_time_ms=shard.clocks.now_ms,
-            on_round=shard.pipeline.timer_round_began,
+            log_time_ms=shard.cluster.clocks.now_ms,
+            on_round=shard.paths.pipeline.timer_round_began,
             may_run=not settings.drill,
         )
         # Users are replicated, so a node knows them only once it has caught up. Until then, this
         # limits what clients may do, and checks logins against a copy of the users in a file.
         self.startup_access = StartupAccess(
-            host, loop, settings.folder, system.disk, shard, self.readiness
+            shard.context, shard.cluster, shard.log.applier, shard.agreement.stall, self.readiness
         )
 
         self.waits = Waits(loop, front)
-        shard.dispatch_table.attach_waits(self.waits)
+        shard.agreement.dispatch_table.attach_waits(self.waits)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
-        self._watching = ClientWatches(front, shard)
+        self._watching = ClientWatches(front, shard.log)
         stranger = partial(refuse_stranger, settings)
         self._permissions = Permissions(
-            front, self.startup_access, shard.applier, refuse_stranger=stranger
+            front, self.startup_access, shard.log.applier, refuse_stranger=stranger
         )
         self.grouping = GroupReplica(self)  # for keys that are sharded over several Raft groups
 
         # Handlers reach the clients and the log through these hooks on the store.
         store = host.store
         store.databases.users.attach_log(
-            propose=self.grouping.share, catch_up=shard.reader.catch_up
+            propose=self.grouping.share, catch_up=shard.paths.reader.catch_up
         )
-        store.channels.broadcaster = Fanout(front, shard.applier)
-        tracking = TrackingTable(front, shard.applier, switched=store.changes.switched)
+        store.channels.broadcaster = Fanout(front, shard.log.applier)
+        tracking = TrackingTable(front, shard.log.applier, switched=store.changes.switched)
         store.changes.attach_node(tracking=tracking, share=self._share)
         has_clients = partial(shared_settings.has_sentinel_clients, store)
         self.sentinel_events = SentinelEvents(
@@ -200,8 +208,8 @@ class NodeService:
         self._others = others
         loop: Any = self.loop
         loop.set_exception_handler(self._unhandled)
-        loop.run_first(self.shard.output.send)  # since any callback may be slow
-        for name in self.shard.dispatch_table.hidden():
+        loop.run_first(self.shard.paths.output.send)  # since any callback may be slow
+        for name in self.shard.agreement.dispatch_table.hidden():
             self.host.log_warn(
                 f"handler {name!r} is never called by clients: {name} is a connection command; "
                 "give it another name"
@@ -210,7 +218,7 @@ class NodeService:
 
     def _members(self) -> Members:
         """The applied membership. A restarted node knows its cluster before it has applied one."""
-        members = self.shard.applier.members
+        members = self.shard.log.applier.members
         return members._replace(cluster=self.link.cluster or members.cluster)
 
     def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
@@ -236,9 +244,7 @@ class NodeService:
         """Apply settings that CONFIG SET or the program has changed."""
         self.front.slow_log.choose(self.settings)
         self.front.limit_clients(self.settings)
-        self.host.store.changes.choose_events(self.settings.notify_events)
-        self.shard.memory.check()
-        self.saving.check_soon()
+        self.shard.settings_changed()
 
     # Called by the shard
 
@@ -341,7 +347,7 @@ class NodeService:
         out = "this node was removed from the cluster"
         # Apply the committed entries that are still in the ring. The removal may be among them.
         shard.turn.apply_remaining()
-        is_applied = shard.applier.incarnation in shard.applier.members.removed
+        is_applied = shard.log.applier.incarnation in shard.log.applier.members.removed
 
         self._is_removed = not self._is_removed
         if not self._is_removed:
@@ -354,7 +360,7 @@ class NodeService:
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
         self.front.gate.close(error)
-        shard.proposer.drop_session(error if is_applied else sent)  # fails the sent writes
+        shard.paths.proposer.drop_session(error if is_applied else sent)  # fails the sent writes
         shard.refuse_unsent(error)
         # A blocking command such as BLPOP may have had a write in flight. Deliver that write's own
         # error first, which may be UNCERTAIN, and only then end the remaining waits.
@@ -397,7 +403,9 @@ class NodeService:
     def handling(self) -> bool:
         """Whether a handler is running. Commands from this thread then come from that handler."""
         # These stand for a write, an admin command and a read.
-        return self.shard.applier.applying or self.front.reader.alone or self.front.reader.reading
+        return (
+            self.shard.log.applier.applying or self.front.reader.alone or self.front.reader.reading
+        )
 
     def is_in_programs_callback(self) -> bool:
         """Whether the loop is running a task or callback that a handler has left on it."""
@@ -439,7 +447,7 @@ class NodeService:
     def _share(self, values: dict[str, str]) -> Future | None:
         """Change settings on all nodes. Returns None if they can be changed only here for now."""
         # Only an admin command (`alone`) may propose a write of its own.
-        if not (self.shard.reader.alone and self.availability.is_current):
+        if not (self.shard.paths.reader.alone and self.availability.is_current):
             return None
         return self.grouping.share([shared_settings.SHARE, values])
 
@@ -453,10 +461,10 @@ class NodeService:
             self.readiness.status_requested()
             self.link.ask_status(self._status_received)
 
-        self.shard.housekeeping.second_passed(self.status.get("peers", []))
+        self.shard.second_passed(self.status.get("peers", []))
         is_serving = self.shard.role.serving and self.availability.is_current
         # A follower runs timers that are overdue, unless the leader has just said that it is busy.
-        self.timers.second_passed(is_serving and not self.shard.takeover.was_leader_busy)
+        self.timers.second_passed(is_serving and not self.shard.machines.takeover.was_leader_busy)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.startup_access.save()
@@ -470,9 +478,9 @@ class NodeService:
         self.status = status
         self._note_leader()
         self.readiness.second_passed(status)
-        self.shard.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
-        self.sentinel_events.update_members(self.shard.applier.members.members)
-        self.shard.events.peers_reported(status.get("peers", []))
+        self.shard.cluster.clocks.update_status(status, is_replaying=self.readiness.is_replaying)
+        self.sentinel_events.update_members(self.shard.log.applier.members.members)
+        self.shard.cluster.events.peers_reported(status.get("peers", []))
         self.sentinel_events.update_status(status.get("peers", []))
 
     def stop(self, seconds: float) -> None:

@@ -28,11 +28,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final, Protocol
 
-from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.ports import Ports
 from pyraft_fast._server.clients.waiters import Waits
-from pyraft_fast._server.cluster.roles import NO_ROLE
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.groups import GroupReplica
 from pyraft_fast._server.shard.readiness import Readiness
@@ -60,7 +58,11 @@ def needs_last_snapshot(shard: Shard) -> bool:
     """
     # The data must be complete and correct, and the node not stalled at an entry that it cannot
     # run.
-    return shard.saving.replay_needs_program and shard.state.is_whole() and not shard.stall
+    return (
+        shard.log.saving.replay_needs_program
+        and shard.state.is_whole()
+        and not shard.agreement.stall
+    )
 
 
 class ShutdownHost(Protocol):
@@ -85,7 +87,11 @@ class ShutdownSequence:
         self._ports, self._front = ports, service.front
         shard = self._shard = service.shard
         self._link, self._state, self._turn = shard.link, shard.state, shard.turn
-        self._proposer, self._applier, self._saving = shard.proposer, shard.applier, shard.saving
+        self._proposer, self._applier, self._saving = (
+            shard.paths.proposer,
+            shard.log.applier,
+            shard.log.saving,
+        )
         self._until = 0.0  # deadline for commands in flight, in loop time
         self._silent_at = 0.0  # when idle connections are closed
         self._seen = (0, 0.0)  # the last applied index, and when it changed
@@ -163,7 +169,7 @@ class ShutdownSequence:
             # again. The `postponed` reads are those that wait until the data are complete.
             is_awaited = (
                 self._proposer.is_awaited
-                or not self._shard.read_queue.idle
+                or not self._shard.paths.read_queue.idle
                 or bool(self._front.reader.postponed)
             )
 
@@ -172,7 +178,7 @@ class ShutdownSequence:
     def _leave(self) -> None:
         """Ask consensus to disconnect. It hands over leadership first, unless all nodes stop."""
         service, consensus = self._service, self._link.process
-        self._shard.expiry.lead(False)  # propose no more entries to expire keys
+        self._shard.memory.expiry.lead(False)  # propose no more entries to expire keys
         self._front.is_parting = True  # a refusal now closes its connection too
         self._silent_at = service.loop.time() + SILENT_SECONDS
         if consensus is None:
@@ -238,14 +244,15 @@ class ShutdownSequence:
         service.grouping.stop()
         self._shard.drop_consensus()  # answers the sent writes with UNCERTAIN
         self._refuse_rest()
-        self._shard.monitor.stop()  # drops replies that wait for other nodes to confirm our data
+        # Drops replies that wait for other nodes to confirm our data.
+        self._shard.checks.monitor.stop()
 
-        # Consensus can report no more roles, so we clear the role ourselves. Assigning it skips the
+        # Consensus can report no more roles, so we clear the role ourselves. That skips the
         # usual callbacks, such as `on_candidate`, but a leader's program must hear of the loss.
         before = self._shard.role
-        self._shard.roles.current = RoleStatus(NO_ROLE.role, before.term, "", "", False)
+        self._shard.cluster.roles.retire()
         if before.role == "leader":
-            self._shard.events.callbacks.notify("on_leader_lost")
+            self._shard.cluster.events.callbacks.notify("on_leader_lost")
 
         # Leave time to read and refuse commands that were pipelined behind the last answers.
         self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)

@@ -24,7 +24,7 @@ Other terms:
 - A *note* is a message that bypasses the log and may be lost. `send_note("", ...)` goes to all.
 - A stall has a `CannotApply` error. With `is_begun`, its entry has already changed the data, and
   with `is_applied` the entry has run to its end.
-- `versions.mine.offers` are the write commands of this node's program.
+- `versions.announcer.mine.offers` are the write commands of this node's program.
 - `store.level` is the *agreement level*, the version of the built-in behaviour that all nodes
   follow. The constants in `rules` are the levels at which features begin.
 - A node `is_current` once it has caught up with the log.

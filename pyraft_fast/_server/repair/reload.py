@@ -29,26 +29,19 @@ from __future__ import annotations
 import asyncio
 import shlex
 from collections.abc import Callable, Iterable
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.repairs import nothing_to_accept
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_under_dev
-from pyraft_fast._server.cluster.availability import Availability
-from pyraft_fast._server.cluster.clocks import Clocks
-from pyraft_fast._server.cluster.events import Events
-from pyraft_fast._server.cluster.roles import Roles
-from pyraft_fast._server.digests.monitor import DivergenceMonitor
+from pyraft_fast._server.cluster.availability import Availability, Standing
 from pyraft_fast._server.digests.peers import CANNOT_GO_ON, MAY_GO_ON, NEEDS_CONSENT, Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast._server.state import ShardState
-from pyraft_fast._server.upgrades.apply_stall import ApplyStall, dev_advice
+from pyraft_fast._server.upgrades.apply_stall import dev_advice
 from pyraft_fast._server.upgrades.programs import CannotApply
-from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.errors import CommandError
 
 POLL_SECONDS: Final = 0.1
@@ -63,24 +56,6 @@ class Overruled(CannotApply):
     """A repair has declared other data than this node's."""
 
 
-class Replica(Protocol):
-    """The parts of a shard that repairs use."""
-
-    state: ShardState
-    link: Link
-    events: Events
-    roles: Roles
-    availability: Availability
-    monitor: DivergenceMonitor
-    stall: ApplyStall
-    versions: Versions
-    clocks: Clocks
-    saving: SnapshotScheduler
-
-    def resume_log(self) -> None:
-        """Continue to take committed entries from consensus."""
-
-
 def nodes(nids: Iterable[str]) -> str:
     """Name some nodes in a message."""
     shown = sorted(nids)
@@ -91,13 +66,19 @@ class Reload:
     """Chooses where a stalled node gets its data, and fetches them. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        link: Link,
+        standing: Standing,
+        availability: Availability,
+        resume_log: Callable[[], None],
     ) -> None:
-        self._host, self._loop, self._settings = host, loop, settings
-        self._link, self._state, self._roles = shard.link, shard.state, shard.roles
-        self._availability, self._stall = shard.availability, shard.stall
-        self._versions, self._resume_log = shard.versions, shard.resume_log
-        self._peers = shard.monitor.peers
+        self._host, self._loop, self._settings, self._link = host, loop, settings, link
+        self._state, self._roles, self._stall = standing.state, standing.roles, standing.stall
+        self._versions, self._peers = standing.versions, standing.monitor.peers
+        self._availability, self._resume_log = availability, resume_log
         self._error: CannotApply | None = None  # the stall that the following fields refer to
         self._since = self._ask_at = 0.0  # when the stall began, and when to ask next
         self._asks = 0
@@ -140,7 +121,7 @@ class Reload:
 
         If the source is this node, consensus delivers the log again from that entry instead.
         """
-        self._stall.is_fetching = True
+        self._stall.begin_fetch()
         source = sources[self._asks // ASKS_PER_SOURCE % len(sources)]
         if self._roles.reported.role == "leader" and source != self._host.nid:
             self._link.transfer("")  # hands the leadership to any other voter
@@ -172,7 +153,7 @@ class Reload:
         It can if it has finished the entry, or if it has not begun it and has some version of the
         handler. An entry that is half applied can be neither finished nor run again.
         """
-        offers = self._versions.mine.offers
+        offers = self._versions.announcer.mine.offers
         return error.is_applied or (not error.is_begun and error.name in offers)
 
     def _choose(self, error: CannotApply, stuck: dict[str, Stuck]) -> None:
@@ -264,11 +245,9 @@ class Reload:
         self._error, self._keeps_own_data, self._ask_at = error, True, 0.0
         # Let our newest handlers stand in for the agreed versions, and work out anew which commands
         # we cannot run. The stall's next poll then resumes the log.
-        self._versions.is_lenient = True
-        self._versions.find_foreign()
+        self._versions.chooser.set_lenient(True)
 
     def second_passed(self) -> None:
         """End the effect of `accept` once the node has caught up, so it covers no later change."""
-        if self._versions.is_lenient and self._availability.is_current and not self._stall:
-            self._versions.is_lenient = False
-            self._versions.find_foreign()
+        if self._versions.chooser.is_lenient and self._availability.is_current and not self._stall:
+            self._versions.chooser.set_lenient(False)

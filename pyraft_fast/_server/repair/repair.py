@@ -41,10 +41,14 @@ from pyraft_fast._commands.state.full_checks import FULL_CHECK, handlers_in
 from pyraft_fast._commands.state.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_under_dev
+from pyraft_fast._server.cluster.availability import Availability, Standing
+from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.digests.monitor import CURE
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Reload, Replica, nodes
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Reload, nodes
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.programs import has_command
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.future import Future
@@ -73,16 +77,24 @@ class Repair:
     """
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        link: Link,
+        standing: Standing,
+        availability: Availability,
+        reload: Reload,
+        events: Events,
+        saving: SnapshotScheduler,
     ) -> None:
-        self._host, self._loop, self._settings = host, loop, settings
-        self._link, self._state, self._roles = shard.link, shard.state, shard.roles
-        self._availability, self._stall = shard.availability, shard.stall
-        self._versions, self._clocks = shard.versions, shard.clocks
-        self._events, self._saving = shard.events, shard.saving
-        self._monitor, self._comparer = shard.monitor, shard.monitor.comparer
+        self._host, self._loop, self._settings, self._link = host, loop, settings, link
+        self._state, self._roles, self._stall = standing.state, standing.roles, standing.stall
+        self._versions, self._clocks = standing.versions, standing.clocks
+        self._monitor, self._comparer = standing.monitor, standing.monitor.comparer
+        self._availability, self._reload = availability, reload
+        self._events, self._saving = events, saving
         self._repairs = host.store.databases.repairs
-        self.reload = Reload(host, loop, settings, shard)
         self._will_check = False  # a call of `_check` is scheduled
         self._undecided_at: float | None = None  # since when no majority is on this node's side
         self._due_at: float | None = None  # since when this node could declare
@@ -92,11 +104,11 @@ class Repair:
     def begin(self) -> None:
         """Act on repair entries from now on. Tools that replay a node's files do not call this."""
         self._repairs.on_entry = self._on_entry
-        self._repairs.accept = self.reload.accept
+        self._repairs.accept = self._reload.accept
 
     def second_passed(self) -> None:
         """End the suspensions that are over, and remind the operator of uncleared repairs."""
-        self.reload.second_passed()
+        self._reload.second_passed()
         if self._roles.current.role == "leader" and self._availability.is_current:
             self._resume_after_restarts()
         if is_under_dev():  # after each edit, we would warn of a mistake that has been fixed
@@ -115,7 +127,7 @@ class Repair:
         A suspension records the two *sides* of its difference, such as nodes 1 and 2 against node
         3. Once all nodes of either side have been restarted or removed, their settings may agree.
         """
-        start_times = self._versions.start_times()
+        start_times = self._versions.announcer.start_times()
 
         def has_gone(nid: str, started_ms: int) -> bool:
             # The time is 0 for a member that has not reported to this leader yet. It may still be
@@ -281,7 +293,7 @@ class Repair:
         if self._host.store.level < rules.RESTARTS_RESUME or not differing:
             return []
         agreeing = self._comparer.agreeing(max(peer.differs for peer in differing.values()))
-        start_times = self._versions.start_times()
+        start_times = self._versions.announcer.start_times()
         return [{nid: start_times.get(nid, 0) for nid in side} for side in (agreeing, differing)]
 
     def _suspects(self) -> list[str]:
@@ -295,7 +307,7 @@ class Repair:
 
     def _is_offered(self, name: str) -> bool:
         """Whether the program has a write of this name, in any of its handler tables."""
-        return has_command(self._versions.mine.offers, name)
+        return has_command(self._versions.announcer.mine.offers, name)
 
     def _culprit(self) -> str:
         """Return the handler or script that differed first, or "" if there is none to suspend.
@@ -310,7 +322,7 @@ class Repair:
         if first.startswith(FULL_CHECK):
             return FULL_CHECK
         if self._is_offered(first):
-            return "" if versions.machines.machine_of(first) else first
+            return "" if versions.announcer.machines.machine_of(first) else first
 
         # An entry that is digested in full lists a script twice: as "eval", and after all other
         # commands by its SHA-1. So the name that we need may not be the first.
@@ -320,7 +332,7 @@ class Repair:
 
     def _on_entry(self, declaration: Declaration) -> None:
         """Put off our reaction until the applier has finished the declaration's entry."""
-        self._stall.after_entry = partial(self._applied, declaration)
+        self._stall.defer(partial(self._applied, declaration))
 
     def _applied(self, declaration: Declaration) -> None:
         """Act on a declaration. Raises Overruled, which stalls the node, if it has other data."""
@@ -334,12 +346,14 @@ class Repair:
         self._undecided_at = self._due_at = None
         self._warn_of_repair(declaration.text)
         self._events.note(f"data were repaired at entry {index}")
-        if declaration.is_majority and self._versions.is_current:
+        if declaration.is_majority and self._versions.announcer.is_current:
             # Ask for the agreement level at which a culprit that differs again is suspended. Every
             # node asks, because the declaring one may die first.
-            self._versions.want(rules.RECURRING_DIFFERENCES)
+            self._versions.negotiator.want(rules.RECURRING_DIFFERENCES)
 
-        if is_wrong and not self._versions.has_others:  # the declaring node was removed meanwhile
+        if (
+            is_wrong and not self._versions.announcer.has_others
+        ):  # the declaring node was removed meanwhile
             self._host.log_error(KEPT)
             is_wrong = False
         # Data that no majority had are served only when enough nodes have loaded them. With digests
@@ -353,7 +367,7 @@ class Repair:
             # `allow_snapshot` changes values that cannot be stored. That is safe only if the other
             # nodes are going to load our data.
             if not declaration.is_majority:
-                self.reload.allow_snapshot()
+                self._reload.allow_snapshot()
             self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)
             return
 
@@ -367,7 +381,7 @@ class Repair:
 
         # Clients may have seen our results, so keep a copy for the operator to inspect.
         path = NodeFile.DISCARDED.path(self._settings.folder, self._host.nid)
-        self.reload.allow_snapshot()
+        self._reload.allow_snapshot()
         self._saving.write_aside(path)
         text = f"entry {index} of the log replaces this node's data, which are kept in {path}"
         cure = "If you have changed the code or a setting, undo that on one node and start it"

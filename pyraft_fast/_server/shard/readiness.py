@@ -20,15 +20,18 @@ answers. If it hangs, only the first is called, which is how we notice.
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 from typing import Any, Final
 
-from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.readiness import DISK_FULL, DISK_STUCK, NOT_STORED, Candidacy, ReadinessReport
 from pyraft_fast._output.progress import time_left
-from pyraft_fast._server.host import Host
-from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.shard.agreement import AgreementSubsystem
+from pyraft_fast._server.shard.checks import CheckSubsystem
+from pyraft_fast._server.shard.cluster import ClusterSubsystem
+from pyraft_fast._server.shard.log import LogSubsystem
+from pyraft_fast._server.shard.memory import MemorySubsystem
+from pyraft_fast._server.shard.paths import PathSubsystem
+from pyraft_fast._server.shard.subsystem import Context
 
 RECHECK_SECONDS: Final = 0.05
 STUCK_SECONDS: Final = 3  # of a consensus process or a disk, before the node is not ready
@@ -43,23 +46,30 @@ class Readiness:
     """
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Shard
+        self,
+        context: Context,
+        agreement: AgreementSubsystem,
+        checks: CheckSubsystem,
+        paths: PathSubsystem,
+        log: LogSubsystem,
+        cluster: ClusterSubsystem,
+        memory: MemorySubsystem,
     ) -> None:
-        self._host = host
-        self._loop = loop
-        self._gate = shard.reader.gate
-        self._state = shard.state
-        self._link = shard.link
-        self._roles = shard.roles
-        self._availability = shard.availability
-        self._monitor = shard.monitor
-        self._stall = shard.stall
-        self._proposer = shard.proposer
-        self._applier = shard.applier
-        self._versions = shard.versions
-        self._router = shard.dispatch_table.router
-        self._settings = settings
-        self._memory = shard.memory
+        self._host = context.host
+        self._loop = context.loop
+        self._settings = context.settings
+        self._state = context.state
+        self._link = context.link
+        self._versions = agreement.versions
+        self._stall = agreement.stall
+        self._router = agreement.dispatch_table.router
+        self._monitor = checks.monitor
+        self._gate = paths.reader.gate
+        self._proposer = paths.proposer
+        self._applier = log.applier
+        self._roles = cluster.roles
+        self._availability = cluster.availability
+        self._memory = memory.limit
 
         # From the latest status of consensus
         self._is_disk_full = False
@@ -125,7 +135,7 @@ class Readiness:
             return "no leader is known or reachable"
         # A log whose level is below LEVEL_MIN takes no writes. Only a node that has caught up can
         # tell, since a later entry may raise the level.
-        if self._availability.is_current and (too_old := self._versions.why_too_old()):
+        if self._availability.is_current and (too_old := self._versions.negotiator.why_too_old()):
             return too_old
         if not (self._availability.is_current and self._is_confirmed and self._proposer.serving):
             return "the node is checking that it is up to date"
@@ -188,7 +198,7 @@ class Readiness:
         is_paused = self._gate.paused_until > self._gate.clock()
         # If our machines' classes do not fit the stored data, the program's tasks that run on the
         # leader would fail here.
-        is_misfit = self._versions.machines.conflicts()
+        is_misfit = self._versions.announcer.machines.conflicts()
         return not (self._memory.fill.is_over or self._is_disk_full or is_paused or is_misfit)
 
     def progress(self) -> str:
@@ -198,7 +208,7 @@ class Readiness:
         if self._monitor.is_undecided:
             return "the node's data differ from another's, and no majority has confirmed them"
         if self._gate.loading:
-            is_blocked = self._stall or self._versions.foreign
+            is_blocked = self._stall or self._versions.chooser.foreign
             what = "cannot run commands in the log" if is_blocked else "is loading its data"
             return f"the node {what}"
         if self._starved_seconds >= STUCK_SECONDS:

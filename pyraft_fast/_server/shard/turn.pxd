@@ -23,7 +23,7 @@ cdef class Turn:
     cdef MachineWriteDriver _machine_writes
     cdef object _monotonic, _store, _lock, _monitor, _running_digest, _stall, _deadline
     cdef object _expiry, _saving, _changes, _channels, _outcomes, _dispatch_table
-    cdef object _roles, _availability, _loader, _apply_failed
+    cdef object _roles, _availability, _loader
 
     cdef bint _may_apply(self) except -1
     @cython.locals(

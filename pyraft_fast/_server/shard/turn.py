@@ -1,57 +1,46 @@
 """A shard's turn: apply committed entries for a bounded time, and then send the replies.
 
-Entries and confirmations of reads arrive as *records* in the *ring*, a queue in shared memory. The
-shard calls `drain` when there are new ones. Applying stops after 10 ms, so that a backlog does not
-keep the node from its sockets. No reply leaves before the *monitor*, which compares results between
-nodes, has seen its entry.
+Entries and confirmations of reads arrive as records in the ring. The shard calls `drain` when there
+are new ones, and again after a load or a stall, during which applying pauses. Applying stops after
+10 ms, so that a backlog does not keep the node from its sockets. No reply leaves before the
+monitor, which compares results between nodes, has seen its entry.
 
-Applying pauses while a snapshot is loaded, and during a *stall*, in which the node waits in front
-of an entry that its program cannot run. The shard calls `drain` again afterwards.
+    drain ─► _confirm_reads, _apply_slice ─► _drain_some ─► the applier, record by record
+          ─► monitor.turn, which compares and reports new digests
+          ─► flush_replies
 
 This module is compiled, and many of the shard's parts are not. So it calls them only when a field
 shows that they have work. A turn for a lone SET then runs no interpreted code.
-
-    drain ─► _confirm_reads, _apply_slice ─► _drain_some ─► the applier, record by record
-          ─► monitor.turn, which compares and reports new digests (if `needs_monitor` is set)
-          ─► flush_replies
-
-`stall.error` is the cause of a stall, or None. `stall.is_fetching` is set once the stalled node has
-asked another for a snapshot. A record announces that snapshot, so records are taken again from then
-on. `state.is_halted` means that our data were found to be wrong, and no reply may leave.
-`state.has_failed` means that the node is stopping with an error.
 """
 
 from __future__ import annotations
 
-import asyncio
 import math
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from pyraft_fast._base.limits import MIB
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
-from pyraft_fast._ipc.system import System
 from pyraft_fast._native import _entry
 from pyraft_fast._native._entry import KIND_READ, header
 from pyraft_fast._native._queues import Queue
-from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.cluster.availability import Availability
-from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._server.apply.applier import NodeFailure
 from pyraft_fast._server.consensus import Consensus
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.digests.monitor import DivergenceMonitor
-from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.dispatch.interfaces import BlockedClients
-from pyraft_fast._server.dispatch.output import OutputStage
-from pyraft_fast._server.dispatch.requester import Requester, flush_all
-from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.dispatch.requester import flush_all
 from pyraft_fast._server.machine_writes.driver import MachineWriteDriver
 from pyraft_fast._server.memory.expiry import Expiry
-from pyraft_fast._server.reads.queue import Lease, ReadQueue
-from pyraft_fast._server.snapshots.loader import SnapshotLoader
-from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast._server.state import ShardState
-from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.reads.queue import Lease
+from pyraft_fast._server.shard.agreement import AgreementSubsystem
+from pyraft_fast._server.shard.checks import CheckSubsystem
+from pyraft_fast._server.shard.cluster import ClusterSubsystem
+from pyraft_fast._server.shard.log import LogSubsystem
+from pyraft_fast._server.shard.paths import PathSubsystem
+from pyraft_fast._server.shard.subsystem import Context
+from pyraft_fast._server.upgrades.programs import CannotApply
+
+logger = get_logger(__name__)
 
 SLICE_SECONDS: Final = 0.01  # how long a turn applies entries before it polls the sockets
 TAKE_BYTES: Final = MIB // 4  # of records that are taken from the ring at a time
@@ -59,35 +48,22 @@ TAKE_BYTES: Final = MIB // 4  # of records that are taken from the ring at a tim
 LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
 
 
-class TurnParts(Protocol):
-    """The parts of a shard that a turn drives."""
-
-    state: ShardState
-    senders_to_flush: list[Requester]
-    output: OutputStage
-    dispatch_table: DispatchTable
-    monitor: DivergenceMonitor
-    stall: ApplyStall
-    outcomes: OutcomeLog
-    read_queue: ReadQueue
-    expiry: Expiry
-    applier: Applier
-    saving: SnapshotScheduler
-    loader: SnapshotLoader
-    roles: Roles
-    availability: Availability
-    machine_writes: MachineWriteDriver
-
-    def apply_failed(self, error: Exception) -> None: ...
-
-
 class Turn:
     """Drives the parts that work on every entry. Loop thread only, except for `lease`."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, system: System, store: Store, shard: TurnParts
+        self,
+        context: Context,
+        agreement: AgreementSubsystem,
+        checks: CheckSubsystem,
+        paths: PathSubsystem,
+        log: LogSubsystem,
+        cluster: ClusterSubsystem,
+        expiry: Expiry,
+        machine_writes: MachineWriteDriver,
     ) -> None:
-        self._monotonic = system.monotonic
+        loop, store = context.loop, context.host.store
+        self._monotonic = context.system.monotonic
         self.drain_soon = DeferredCall(loop, self.drain)
         self.flush_soon = DeferredCall(loop, self.flush_replies)
         # True while this node is elected, but has not yet applied an entry of its term.
@@ -96,26 +72,25 @@ class Turn:
         self.has_waiters = False  # consensus knows that clients wait for what others write
         self._deadline: tuple[int, float] = (-1, 0)  # an index, and the earliest expiry at it
         self._taken: Queue[Any] = Queue()  # unapplied records, which point into the ring
-        self._state = shard.state
-        self._senders_to_flush = shard.senders_to_flush
-        self._output = shard.output
-        self._applier = shard.applier
+        self._state = context.state
+        self._senders_to_flush = context.senders_to_flush
+        self._output = paths.output
+        self._applier = log.applier
         self._store = store
-        self._lock = shard.read_queue.lock
-        self._roles = shard.roles
-        self._availability = shard.availability
-        self._loader = shard.loader
-        self._apply_failed = shard.apply_failed
-        self._monitor = shard.monitor
-        self._running_digest = shard.monitor.running_digest
-        self._stall = shard.stall
-        self._machine_writes = shard.machine_writes
-        self._expiry = shard.expiry
-        self._saving = shard.saving
+        self._lock = paths.read_queue.lock
+        self._roles = cluster.roles
+        self._availability = cluster.availability
+        self._loader = log.loader
+        self._monitor = checks.monitor
+        self._running_digest = checks.monitor.running_digest
+        self._stall = agreement.stall
+        self._machine_writes = machine_writes
+        self._expiry = expiry
+        self._saving = log.saving
         self._changes = store.changes
         self._channels = store.channels
-        self._outcomes = shard.outcomes
-        self._dispatch_table = shard.dispatch_table
+        self._outcomes = checks.outcomes
+        self._dispatch_table = agreement.dispatch_table
 
     def forget(self) -> None:
         """Drop the records that were taken, because their ring is about to be closed."""
@@ -210,6 +185,19 @@ class Turn:
             self._expiry.applied()
         if self._applier.log_bytes >= self._saving.check_at_bytes:
             self._saving.write_if_due()
+
+    def _apply_failed(self, error: Exception) -> None:
+        """Stand still before an entry that this program cannot run. Other errors are fatal."""
+        index = self._applier.index
+        if isinstance(error, CannotApply):
+            self._applier.resume_after(error.index - 1)
+            self._stall.begin(error)
+            self._availability.update_loading()
+        elif isinstance(error, NodeFailure):
+            self._state.fail(str(error), 1)
+        else:
+            logger.error("applying the log failed after entry %d", index, exc_info=error)
+            self._state.fail(f"applying the log failed after entry {index}: {error!r}", 1)
 
     def _confirm_reads(self, consensus: Consensus) -> bool:
         """Take the answers to reads that come before any entry. Returns whether that was all.

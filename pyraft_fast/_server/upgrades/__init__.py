@@ -38,8 +38,9 @@ A member is *active* if it has announced itself in the last ten seconds. One tha
 heard is *awaited* (`silent` in the code) for ten seconds after we learn of it, and delays new
 versions meanwhile. All other members are taken to be down, and have no say in step 3.
 
-`versions.py` drives these steps. `rollout.py` does a related job for machines: it finds the node
-whose classes should run a write.
+`Announcer` does steps 1 and 2, `Negotiator` step 3 and `Chooser` step 4, and `Versions` keeps the
+three in step. `rollout.py` does a related job for machines: it finds the node whose classes should
+run a write.
 
 A node that was down, or has been restarted with another program, may lack an agreed version. That
 handler is then *foreign* to it. The node must neither skip such an entry nor silently run other

@@ -309,8 +309,8 @@ def _is_settled(
 
     # Case 3. `source` is the same on all versions of Python, but `reach` may change when Python is
     # upgraded. The agreed `reach` still has a use: a handler whose `source` has changed may replay
-    # the log on trial if its `reach` has not (`Versions.may_be_unchanged`). An outdated value would
-    # rule that out. `without_source` makes `can` compare by `reach`.
+    # the log on probation if its `reach` has not (`Chooser.may_be_unchanged`). An outdated value
+    # would rule that out. `without_source` makes `can` compare by `reach`.
     is_reach_current = any(
         can(offer, handler_version.without_source()) for offer in offers.values()
     )

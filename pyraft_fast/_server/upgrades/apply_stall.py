@@ -11,19 +11,11 @@ acknowledged data. So the node stands still at entry 49:
 
 A handler's fingerprint also covers source that merely might affect it, such as every statement that
 changes a dict which it reads. An edit there may be harmless. So if nothing else differs and no node
-has the data, the new code gets a *trial*: it runs the log for as long as each entry has the
+has the data, the new code gets a *probation*: it runs the log for as long as each entry has the
 *outcome* (the digest of its changes) that was recorded when it first ran.
 
 Steps 2 and 3 also apply if an entry has another outcome in a replay (`digests.outcomes`), and
 step 2 if a repair replaces this node's data (`repair`).
-
-The `CannotApply` says how far the entry got: `is_begun` means that it has changed the data already,
-and `is_applied` that it has run to its end.
-
-The shard catches that error and calls `begin`. From then on, `_check` polls for a way out.
-`find_data` leads to `repair.reload`, which sets `is_fetching`, and the shard calls `end` when it
-loads the snapshot. In `Versions`, `foreign` has the agreed commands that this program cannot run,
-and `mine.offers` has the write commands that it has in any version.
 """
 
 from __future__ import annotations
@@ -44,7 +36,7 @@ from pyraft_fast._server.upgrades.versions import Versions
 
 POLL_SECONDS: Final = 0.05  # between checks for the handler
 OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot
-TRIAL_SECONDS: Final = 2.5  # for one of them to offer it, before new code is tried
+PROBATION_SECONDS: Final = 2.5  # for one of them to offer it, before new code is tried
 ALONE_SECONDS: Final = 5.0  # before a node without others gives up
 ACCEPT: Final = (
     "Or accept the new results in place of the acknowledged ones: start with --accept-changes"
@@ -107,11 +99,8 @@ class ApplyStall:
         self._since = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.is_fetching = False  # we have asked for a snapshot, and skip entries until it comes
-        # Code that finds a problem during an entry sets this. It is called when the entry is
-        # complete, and may raise CannotApply.
         self.after_entry: Callable[[], None] | None = None
-        # Whether an earlier run of this node may have applied the entry with this index.
-        self.may_have_run: Callable[[int], bool] = lambda index: True
+        self._may_have_run: Callable[[int], bool] = lambda index: True
 
     def __bool__(self) -> bool:
         return self.error is not None
@@ -119,9 +108,20 @@ class ApplyStall:
     def begin(self, error: CannotApply) -> None:
         """Start waiting at the entry that raised `error`."""
         self.error = error
-        self._state.is_inside_entry = error.is_begun
+        self._state.set_inside_entry(error.is_begun)
         self._since = self._loop.time()
         self._check()
+
+    def begin_fetch(self) -> None:
+        self.is_fetching = True
+
+    def know_earlier_runs(self, may_have_run: Callable[[int], bool]) -> None:
+        """Take the test of whether an earlier run of this node may have applied an index."""
+        self._may_have_run = may_have_run
+
+    def defer(self, action: Callable[[], None]) -> None:
+        """Run `action` when the current entry is complete. It may raise CannotApply."""
+        self.after_entry = action
 
     def run_after_entry(self) -> None:
         """An entry has been applied: call `after_entry`, once."""
@@ -133,7 +133,7 @@ class ApplyStall:
         """Stop waiting, because the log can continue or the node is stopping."""
         self.error = None
         self.is_fetching = False
-        self._state.is_inside_entry = False
+        self._state.set_inside_entry(False)
         if self._timer is not None:
             self._timer.cancel()
 
@@ -146,13 +146,19 @@ class ApplyStall:
         """
         if error.is_begun or not is_under_dev():
             return False
-        return error.name in self._versions.mine.offers and not self.may_have_run(error.index)
+        return error.name in self._versions.announcer.mine.offers and not self._may_have_run(
+            error.index
+        )
 
-    def _is_trial_due(self, error: CannotApply, waited_seconds: float) -> bool:
+    def _is_probation_due(self, error: CannotApply, waited_seconds: float) -> bool:
         """Whether the edit may be harmless, and no other node has offered the data in time."""
-        if error.is_begun or self.is_fetching or not self._versions.may_be_unchanged(error.name):
+        if (
+            error.is_begun
+            or self.is_fetching
+            or not self._versions.chooser.may_be_unchanged(error.name)
+        ):
             return False
-        return waited_seconds > TRIAL_SECONDS or not self._versions.has_others
+        return waited_seconds > PROBATION_SECONDS or not self._versions.announcer.has_others
 
     def _check(self) -> None:
         """Try the ways out of a stall, in the order at the top of this module. This polls."""
@@ -163,7 +169,7 @@ class ApplyStall:
 
         # Once a fetch has begun, entries have been skipped, so we cannot simply continue.
         self._versions.refresh()
-        is_known = error.name not in self._versions.foreign and not error.is_begun
+        is_known = error.name not in self._versions.chooser.foreign and not error.is_begun
         if is_known and not self.is_fetching:
             self.end()
             self._on_known()
@@ -171,16 +177,15 @@ class ApplyStall:
 
         # The delays give the program time to add the handler. That cannot help a begun entry.
         waited_seconds = self._loop.time() - self._since
-        if self._is_trial_due(error, waited_seconds):
+        if self._is_probation_due(error, waited_seconds):
             # This takes the handler out of `foreign`, so the next poll resumes the log.
-            self._versions.begin_trial()
-        elif self._versions.has_others:
+            self._versions.chooser.begin_probation()
+        elif self._versions.announcer.has_others:
             if waited_seconds > OTHERS_SECONDS or error.is_begun:
                 self._find_data(error)
         elif self.may_take_new_code(error):
             # Allow the newest code in place of the agreed version. The next poll then resumes.
-            self._versions.is_lenient = True
-            self._versions.find_foreign()
+            self._versions.chooser.set_lenient(True)
         elif waited_seconds > ALONE_SECONDS or error.is_begun:
             self._give_up(error)
 
@@ -188,7 +193,7 @@ class ApplyStall:
         """Stop a single node, with advice for its operator."""
         self.end()
         if is_under_dev():
-            can_go_on = error.is_applied or error.name in self._versions.mine.offers
+            can_go_on = error.is_applied or error.name in self._versions.announcer.mine.offers
             advice = dev_advice(can_go_on)
         else:
             advice = f"{error.cure}. {ACCEPT}"

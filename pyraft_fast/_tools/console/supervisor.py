@@ -2,7 +2,7 @@
 
 A reload stops all nodes cleanly before it starts any. Their last snapshots cover the handlers'
 commands, so none needs to run again under the edited code. For nodes that were killed instead,
-see `Versions.set_comparing` and `ApplyStall.may_take_new_code`.
+see `Chooser.set_comparing` and `ApplyStall.may_take_new_code`.
 """
 
 from __future__ import annotations

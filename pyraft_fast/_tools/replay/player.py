@@ -93,10 +93,10 @@ class _ReplayApplier(Applier):
     def __init__(self, service: NodeService, running_digest: RunningDigest) -> None:
         super().__init__(
             service.host,
-            service.shard.dispatch_table,
-            service.shard.proposer,
-            service.shard.read_queue,
-            service.shard.senders_to_flush,
+            service.shard.agreement.dispatch_table,
+            service.shard.paths.proposer,
+            service.shard.paths.read_queue,
+            service.shard.context.senders_to_flush,
             lambda: None,  # the callback for a change of members
             running_digest,
         )
@@ -106,7 +106,7 @@ class _ReplayApplier(Applier):
         #   accepted        the handlers that run although their fingerprint is not the log's
         #   surely_edited   as in `ReplaySummary`
         #   mine.offers     the versions of the handler that this program has
-        self._versions = service.shard.versions
+        self._versions = service.shard.agreement.versions
         self.missing: Counter[str] = Counter()
         self.system_command_count = 0
 
@@ -117,18 +117,18 @@ class _ReplayApplier(Applier):
 
     def changed(self) -> list[str]:
         """The handlers that the log has called, and whose fingerprint is not the log's."""
-        return sorted(self._versions.accepted.keys() & self._versions.used.keys())
+        return sorted(self._versions.chooser.accepted.keys() & self._versions.chooser.used.keys())
 
     def surely_edited(self) -> list[str]:
         """Those of `changed` whose own code, or code that they name, was edited."""
-        return [key for key in self.changed() if key in self._versions.surely_edited]
+        return [key for key in self.changed() if key in self._versions.chooser.surely_edited]
 
     def superseded(self) -> list[str]:
         """The logged commands of which the program has a newer version than the log."""
-        offers = self._versions.mine.offers
+        offers = self._versions.announcer.mine.offers
         return [
             key
-            for key, version in sorted(self._versions.used.items())
+            for key, version in sorted(self._versions.chooser.used.items())
             if any(offer.version > version for offer in offers.get(key, ()))
         ]
 
@@ -330,10 +330,11 @@ class Player(Engine):
         service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
 
         # A node would stop at a handler whose code has changed. Here it must run, and be reported.
-        service.shard.versions.accepts_changes = True
-        service.shard.versions.refresh()  # reads the program's tables of handlers
+        service.shard.agreement.versions.chooser.accept_changes()
+        service.shard.agreement.versions.refresh()  # reads the program's tables of handlers
         applier = _ReplayApplier(service, running_digest)
-        self._applier = service.shard.applier = applier
+        self._applier = applier
+        service.shard.log.replay_with(applier)
         # Make this the engine's serving thread, in which handlers expect to run.
         self._service, self._ident = service, threading.get_ident()
         return applier

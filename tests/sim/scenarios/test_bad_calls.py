@@ -162,7 +162,7 @@ def test_calls_that_hang_with_many_arguments_have_only_a_few_children(cluster):
     client = cluster.client(followers[0])
     replies = [client.send("photos.shrink", "hang", at) for at in range(CHILDREN_MAX + 2)]
     assert all(reply.error.startswith("TRYAGAIN") for reply in replies[:-1])
-    trials = [node.service.shard.supervisor.trials for node in followers]
+    trials = [node.service.shard.machines.supervisor.trials for node in followers]
     assert sum(len(each.running) for each in trials) == CHILDREN_MAX
     assert client.call("photos.shrink", "fine") == 1
 
@@ -449,7 +449,7 @@ def test_a_node_knows_the_verdicts_as_soon_as_it_has_restarted(cluster):
         cluster.start(node)
         cluster.run_until(lambda: node.raft is not None and node.raft.leader)
         cluster.run(0.01)
-        assert node.service.shard.supervisor.suspects.guilty_commands()
+        assert node.service.shard.machines.supervisor.suspects.guilty_commands()
         cluster.kill(node)
 
 

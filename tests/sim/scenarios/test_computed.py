@@ -288,7 +288,7 @@ def test_an_error_that_resists_copying_reaches_its_caller(odd: Cluster) -> None:
 
 @pytest.mark.long
 def test_an_error_may_be_longer_than_an_entry(odd: Cluster) -> None:
-    driver = odd.leader().service.shard.machine_writes
+    driver = odd.leader().service.shard.machines.driver
     result = driver._executor.run(["odd.shout", RECORD_BYTES_MAX // 2], driver._make_failure)
     assert len(result.data) > RECORD_BYTES_MAX
 
@@ -304,7 +304,7 @@ def test_callers_wait_in_one_line_whether_or_not_they_passed_the_log(odd: Cluste
         for _ in range(count):
             send(node, "odd.take")
         odd.run(0.1)
-    first, second = node.service.shard.dispatch_table.waits.waiters
+    first, second = node.service.shard.agreement.dispatch_table.waits.waiters
     assert first.wait.share == second.wait.share
 
 
@@ -394,7 +394,7 @@ def test_long_results_take_effect_at_once_across_a_change_of_leader(
 
 def test_results_do_not_count_without_all_their_parts(cluster: Cluster) -> None:
     leader = cluster.leader()
-    results = leader.service.shard.applier.results
+    results = leader.service.shard.log.applier.results
     head = header(leader.raft.log.read(leader.raft.log.last, leader.raft.log.last + 1, 1)[0].record)
     whole = ResultHeader(b"id", results.state_id, head.term)
     assert results.is_valid(whole, head) and not results.is_valid(whole._replace(parts=1), head)
@@ -408,7 +408,9 @@ def test_a_write_is_computed_again_if_its_item_expires_on_the_way(cluster: Clust
     cluster.run(0.01)
     drawn = send(leader, "shop.draw")
     cluster.run(0.1)
-    leader.raft.clock_ms = leader.service.shard.clocks.now_ms()  # as a read at this moment does
+    leader.raft.clock_ms = (
+        leader.service.shard.cluster.clocks.now_ms()
+    )  # as a read at this moment does
     cluster.resume()
     assert (cluster.wait(renewed), cluster.wait(drawn)[0]) == (1, 1)
 

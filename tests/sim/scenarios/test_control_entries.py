@@ -28,14 +28,16 @@ def test_a_repair_overtakes_the_writes_that_wait_for_it():
         cluster.simulation.diverging.struck = cluster.now  # the alarm is expected
         clients = [cluster.client(node) for node in cluster.nodes]
         clients[0].call("counter.add")
-        driver = cluster.leader().service.shard.machine_writes
+        driver = cluster.leader().service.shard.machines.driver
         may_execute, driver._may_execute = driver._may_execute, lambda: False  # as if it were busy
         for client in clients:
             client.send("stamp")
         cluster.run(0.002)
         for client in clients:
             client.send("counter.add")
-        cluster.run_until(lambda: all(n.service.shard.monitor.is_undecided for n in cluster.nodes))
+        cluster.run_until(
+            lambda: all(n.service.shard.checks.monitor.is_undecided for n in cluster.nodes)
+        )
         driver._may_execute = may_execute
         cluster.run_until(lambda: all(node.info["repairs_uncleared"] for node in cluster.nodes))
         cluster.wait_ready()

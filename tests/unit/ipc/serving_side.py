@@ -20,7 +20,10 @@ from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.shard import turn
+from pyraft_fast._server.shard.log import LogSubsystem
+from pyraft_fast._server.shard.paths import PathSubsystem
 from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.shard.subsystem import Context
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.state import ShardState
@@ -203,6 +206,13 @@ class Saved:
         self.index = max(self.index, index)
 
 
+def made_of(kind: type, **parts: Any) -> Any:
+    """A subsystem with the product's methods, and stand-ins for its parts."""
+    subsystem = object.__new__(kind)
+    vars(subsystem).update(parts)
+    return subsystem
+
+
 class Server(Shard):
     """A serving process without clients."""
 
@@ -261,26 +271,47 @@ class Server(Shard):
         self.own = Proposals()
         self.proposer: Any = self.own
         self.applier: Any = Applier(rng, cluster, files, self.own)
-        self._host = self.read_queue = self._owner = self.monitor = quiet
+        self.saving: Any = Saved(self.applier)
+        self.roles = Roles(self.applier, idle)
+        self._host = self._owner = quiet
         quiet.waits, quiet.lock, quiet.callbacks = Nobody(), nullcontext(), quiet
         quiet.running_digest = SimpleNamespace(every=0, needs_monitor=False)
-        self.outcomes = SimpleNamespace(unwritten=[])
-        self.versions = self.dispatch_table = self.expiry = quiet
-        self.machine_writes = self.events = quiet
-        self.stall: Any = NoStall()
-        self.saving: Any = Saved(self.applier)
         quiet.fail = self._fail
-        self.state, self.senders_to_flush = ShardState(quiet), []
+        self.state = ShardState(quiet)
         self.state.started.set(True)
         self.link = Link(loop, spawn, self.state, idle)  # no request times out
         self.link.restarts = SimpleNamespace(ended=self._again)
-        self.roles = Roles(self.applier, idle)
-        self.availability = SimpleNamespace(begin_load=self._begin_load, update_loading=idle)
-        self.loader = SnapshotLoader(
-            loop, self.applier, self.state, OS, self._load_began, self._load_ended
+        context = Context(quiet, quiet, loop, OS, self.state, self.link, quiet, [])
+
+        self.agreement = SimpleNamespace(stall=NoStall(), dispatch_table=quiet)
+        outcomes = SimpleNamespace(unwritten=[])
+        self.checks = SimpleNamespace(monitor=quiet, outcomes=outcomes, is_on=False)
+        self.paths = made_of(
+            PathSubsystem,
+            _link=self.link,
+            _dispatch_table=quiet,
+            proposer=self.proposer,
+            read_queue=quiet,
+            output=OutputStage(loop),
         )
-        self.output = OutputStage(loop)
-        self.turn = turn.Turn(loop, OS, quiet.store, self)
+        self.log = made_of(
+            LogSubsystem,
+            _host=quiet,
+            _checks=self.checks,
+            applier=self.applier,
+            saving=self.saving,
+            loader=SnapshotLoader(
+                loop, self.applier, self.state, OS, self.load_began, self.load_ended
+            ),
+        )
+        availability = SimpleNamespace(begin_load=self.state.begin_load, update_loading=idle)
+        self.cluster = SimpleNamespace(roles=self.roles, availability=availability, events=quiet)
+        self.machines = SimpleNamespace(driver=quiet)
+        self._subsystems = self.paths, self.log
+
+        self.turn = turn.Turn(
+            context, self.agreement, self.checks, self.paths, self.log, self.cluster, quiet, quiet
+        )
         self.flush_replies = self.turn.flush_replies
         self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress
         self.contexts = 0
@@ -288,12 +319,6 @@ class Server(Shard):
 
     def _fail(self, text: str, status: int) -> None:
         raise AssertionError(f"the node stops: {text}")
-
-    def _begin_load(self) -> None:
-        self.state.is_loading = True
-
-    def apply_failed(self, error: Exception) -> None:
-        raise error
 
     def _role(self, now: RoleStatus) -> None:
         self.roles.reported = self.roles.current = now

@@ -16,11 +16,11 @@ from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.steps import step_words
-from tests.sim.loop import HandLoop
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch
 from tests.unit.machines.releases import account, release
 from tests.unit.machines.seats import First, OldSeat, Second
+from tests.unit.server.lone_versions import versions_of
 
 
 def test_an_added_index_does_not_undo_the_log_of_level_2() -> None:
@@ -81,10 +81,10 @@ def test_redis_clients_keep_their_answers_until_the_upgrade(level: int, kept: An
     run = Bench(machine({"t": dict[str, int]}, {"pair": read(pair)}), level=level)
     run(lambda m: m.t.update(a=1))
     entries: list[list[Any]] = []
-    owner: Any = SimpleNamespace(write_ahead=entries.append, send_note=None, is_loading=bool)
-    versions = ReplayingVersions(run.node, HandLoop(), owner, "")
-    versions.is_current = True
-    versions.find_foreign()
+    owner: Any = SimpleNamespace(write_ahead=entries.append, send_note=None)
+    versions = versions_of(run.node, owner, ReplayingVersions)
+    versions.announcer.set_current(True)
+    versions.chooser.find_foreign()
     versions.lead(True, False)
     run.node.store.agree(read_agreement(entries[0][2]))
     for entry in entries[1:]:

@@ -6,10 +6,8 @@ from typing import Any
 
 from pyraft_fast._server.clients.connection_commands import COMMANDS
 from pyraft_fast._server.dispatch.table import DispatchTable
-from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
-from tests.sim.loop import HandLoop
+from tests.unit.server.lone_versions import versions_of
 
 
 def dispatch_table_of(host: Any) -> DispatchTable:
-    owner = VersionOwner(*[lambda *_: None] * 7, lambda saved, path: False, lambda it: it)
-    return DispatchTable(host, Versions(host, HandLoop(), owner, ""), COMMANDS, lambda *_: None)
+    return DispatchTable(host, versions_of(host), COMMANDS, lambda *_: None)

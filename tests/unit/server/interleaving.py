@@ -72,7 +72,7 @@ class Scene:
         self.node.engine._service = self.service
         if rng.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):
-                self.service.shard.dispatch_table.find(name).noop_score = 48  # type: ignore[union-attr]
+                self.service.shard.agreement.dispatch_table.find(name).noop_score = 48  # type: ignore[union-attr]
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind("")  # the kernel picks an abstract address
         self.listener.listen(64)
@@ -138,7 +138,7 @@ class Scene:
             ops = [self.op() for _ in range(self.rng.choice([1, 1, 2, 5]))]
             if client.is_local:  # it may read old data, but none older than the node has applied
                 for op in ops:
-                    op.low = self.log.model.states[self.service.shard.applier.index].place
+                    op.low = self.log.model.states[self.service.shard.log.applier.index].place
             client.send(ops, together=self.rng.random() < 0.2)
 
     def leave(self) -> None:
@@ -173,7 +173,7 @@ class Scene:
         op.progress_at = self.progress_at
 
     def _watch_progress(self, before: object) -> None:
-        applier = self.service.shard.applier
+        applier = self.service.shard.log.applier
         applied = applier.sessions.copy().get(applier.incarnation)
         if applied != before:
             self.progress_at = self.loop.now
@@ -183,7 +183,7 @@ class Scene:
         future = Once((name,))
         self.asked.append(future)
         if name == "checkpoint":
-            self.service.shard.saving.want(future, None)
+            self.service.shard.log.saving.want(future, None)
         else:
             self.service.shard.link.ask(future, ConsensusRequest(name, ["promote", "2", ""]))
 

@@ -11,7 +11,7 @@ import pytest
 
 from pyraft_fast import Machine, RaftException, Table, write
 from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._server.shard.housekeeping import Housekeeping
+from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast.testing import Cluster
 
 RATE = 2
@@ -62,8 +62,8 @@ def test_nodes_restart_after_a_variable_of_a_handler_has_changed(
 def test_periodic_work_runs_once_however_much_time_passes(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    runs: list[Housekeeping] = []
-    monkeypatch.setattr(Housekeeping, "second_passed", lambda self, peers: runs.append(self))
+    runs: list[Shard] = []
+    monkeypatch.setattr(Shard, "second_passed", lambda self, peers: runs.append(self))
     cluster[Desk].put("a", 86_400)
     cluster.pass_time(365 * 86_400)
     assert len(runs) == 3

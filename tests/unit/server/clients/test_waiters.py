@@ -60,7 +60,7 @@ def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> 
     with running(tmp_path) as node:
         with node.client() as waiter:
             begin_to_take(node, waiter)
-        proposer = service(node).shard.proposer
+        proposer = service(node).shard.paths.proposer
         eventually(lambda: not service(node).waits.waiters)
         leader = node.log.role
 

@@ -138,11 +138,11 @@ def test_clients_and_the_program_both_wait_out_a_short_load(node):
     shard, front = service(node).shard, service(node).front
     with node.client() as client:
         client.ask("ping")
-        shard.reader.gate.loading, shard.reader.gate.clock = True, lambda: 1.0
+        shard.paths.reader.gate.loading, shard.paths.reader.gate.clock = True, lambda: 1.0
         client.send("incr client")
         future = node.engine.submit(["incr", "program"])
         eventually(lambda: front.held and front.calls.held)
-        node.in_loop(shard.availability.update_loading)
+        node.in_loop(shard.cluster.availability.update_loading)
         assert (client.reply(), future.get(30)) == (1, 1)
 
 

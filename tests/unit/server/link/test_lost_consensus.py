@@ -65,9 +65,11 @@ def test_a_gap_is_closed_by_sending_again_in_order(tmp_path: Path) -> None:
     with running(tmp_path, log) as node:
         futures = []
         for number in range(1, 9):
-            sent = node.in_loop(lambda: node.engine._service.shard.proposer._next_number)
+            sent = node.in_loop(lambda: node.engine._service.shard.paths.proposer._next_number)
             futures.append(node.engine.submit(["APPEND", "k", str(number)]))
-            while node.in_loop(lambda: node.engine._service.shard.proposer._next_number) == sent:
+            while (
+                node.in_loop(lambda: node.engine._service.shard.paths.proposer._next_number) == sent
+            ):
                 continue
         assert [future.get(5) for future in futures] == list(range(1, 9))
         assert node.data["k"] == "12345678"
@@ -224,7 +226,7 @@ def test_back_pressure_stops_reading_and_loses_nothing(
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         writer = threading.Thread(target=client.send, args=["INCR n"] * 20_000)
         writer.start()
-        while not node.engine._service.shard.proposer.flow.is_full:
+        while not node.engine._service.shard.paths.proposer.flow.is_full:
             node.in_loop(lambda: None)
         assert other.ask("PING") == "PONG"
         assert len(log.proposals) == 2
@@ -280,7 +282,7 @@ def test_in_process_commands_without_an_answer_have_a_bound(
         assert sum(future.done() for future in futures) == 50
         assert all(isinstance(future.value, TryAgain) for future in futures[50:])
         log.answer_reads = True
-        node.in_loop(service(node).shard.read_queue.ask_again)
+        node.in_loop(service(node).shard.paths.read_queue.ask_again)
         assert [future.get(10) for future in futures[:50]] == [None] * 50
         assert node.request_async("get", "n").get(10) is None
         assert service(node).front.calls.count == 0
@@ -290,7 +292,7 @@ def test_in_process_commands_without_an_answer_have_a_bound(
 def test_an_exception_in_a_callback_stops_the_node_before_it_proposes_again(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         assert client.ask("SET a 1") == "OK"
-        proposed, proposer = len(node.log.proposals), service(node).shard.proposer
+        proposed, proposer = len(node.log.proposals), service(node).shard.paths.proposer
         proposer._has_space = lambda batch: 1 / 0
         client.send("SET a 2")
         assert client.ended()

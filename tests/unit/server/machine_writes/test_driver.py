@@ -23,13 +23,13 @@ def test_earlier_copies_of_batches_in_flight_cause_no_new_ones(tmp_path: Path) -
 
         def send_and_skip() -> None:
             for number in numbers:
-                shard.machine_writes.batch_arrived(BatchToExecute(78, 1, number, 1, 1, payload))
+                shard.machines.driver.batch_arrived(BatchToExecute(78, 1, number, 1, 1, payload))
             while len(sent) < len(numbers):
-                shard.machine_writes.run()
+                shard.machines.driver.run()
             for number in numbers:
                 head = SimpleNamespace(incarnation=78, start=1, batch=number, time_ms=0)
-                shard.machine_writes.entry_skipped(head, None)
-                shard.machine_writes.run()
+                shard.machines.driver.entry_skipped(head, None)
+                shard.machines.driver.run()
 
         node.in_loop(send_and_skip)
         assert [entry.batch for entry in sent] == [*numbers]
@@ -46,15 +46,15 @@ def test_writes_do_not_join_an_entry_that_the_pipeline_has_sent_since(tmp_path: 
 
         def write() -> None:
             service(node).call(Call(["incr", "n"], 0, Future()))
-            shard.proposer.end_turn()
+            shard.paths.proposer.end_turn()
 
         def write_around_the_pipeline() -> None:
             write()
             write()
             assert len(added) == 1
-            own = shard.applier.incarnation, shard.proposer.start
-            shard.machine_writes.batch_arrived(BatchToExecute(*own, 99, 1, 1, batch.take()))
-            shard.machine_writes.run()
+            own = shard.log.applier.incarnation, shard.paths.proposer.start
+            shard.machines.driver.batch_arrived(BatchToExecute(*own, 99, 1, 1, batch.take()))
+            shard.machines.driver.run()
             write()
             assert len(added) == 1
 

@@ -129,8 +129,8 @@ def test_keys_are_evicted_until_memory_is_free_and_hot_ones_stay(
         hot = [f"GET k{at}" for at in range(100)]
         eventually(lambda: usage() < 0.97 * 40 * MIB)
         for first in range(3000, 6000, 500):
-            now = node.in_loop(lambda: service(node).shard.memory.uses.now)
-            eventually(lambda now=now: service(node).shard.memory.uses.now > now)
+            now = node.in_loop(lambda: service(node).shard.memory.limit.uses.now)
+            eventually(lambda now=now: service(node).shard.memory.limit.uses.now > now)
             client.ask(*hot)
             lines = [f"SET k{at} v" for at in range(first, first + 500)]
             assert client.ask(*lines) == ["OK"] * 500, "nothing is refused"

@@ -86,7 +86,7 @@ def test_a_stopping_node_without_a_leader_refuses_at_once(tmp_path: Path) -> Non
         client.ask("PING")
         node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
         client.send("SET k 1", "GET k")
-        eventually(lambda: not service(node).shard.proposer.idle)
+        eventually(lambda: not service(node).shard.paths.proposer.idle)
         node.engine.stop()
         assert client.reply() == REFUSED
         assert client.reply().startswith("-LOADING")

@@ -111,9 +111,9 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
         is_checking.set()
         return may_go_on.wait(60)
 
-    monkeypatch.setattr(service(bench.node).shard.monitor, "turn", check)
+    monkeypatch.setattr(service(bench.node).shard.checks.monitor, "turn", check)
     # As after an entry with an outcome.
-    service(bench.node).shard.monitor.running_digest.needs_monitor = True
+    service(bench.node).shard.checks.monitor.running_digest.needs_monitor = True
     written = bench.node.engine.submit(["set", "k", "2"])
     assert is_checking.wait(60)
     answer = bench.read("local")
@@ -146,9 +146,10 @@ def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: Bench) -> N
 def test_a_node_that_must_not_answer_runs_no_read(bench: Bench, obstacle: str) -> None:
     shard = service(bench.node).shard
     action = {
-        "diverged": shard._halt,
+        "diverged": shard.data_are_wrong,
         "undecided": lambda: (
-            setattr(shard.monitor, "is_undecided", True) or shard.availability.update_loading()
+            setattr(shard.checks.monitor, "is_undecided", True)
+            or shard.cluster.availability.update_loading()
         ),
         "stopping": lambda: setattr(shard.state, "is_stopping", True),
         "leaderless": lambda: bench.node.consensus().events.role(NO_LEADER),

@@ -32,14 +32,18 @@ def check_rest(scene: Scene) -> None:
         assert not client.open, client.open
     for future in [*(future for _, future in scene.calls), *scene.asked]:
         assert future.done(), future.cmd
-    state, applier = model.states[-1], service.shard.applier
+    state, applier = model.states[-1], service.shard.log.applier
     assert applier.index == model.index
     assert scene.node.store.data == state.data
     assert dict(scene.node.store.deadlines) == state.deadlines
     assert (applier.sessions.copy(), applier.membership) == (state.sessions, state.membership)
     assert (applier.term, applier.time_ms) == (state.term, state.time_ms)
-    proposer, front = service.shard.proposer, service.front
-    assert (proposer.idle, service.shard.read_queue.idle, front.calls.count) == (True, True, 0)
+    proposer, front = service.shard.paths.proposer, service.front
+    assert (proposer.idle, service.shard.paths.read_queue.idle, front.calls.count) == (
+        True,
+        True,
+        0,
+    )
     assert (proposer.flow.sent_bytes, proposer.flow.unsent_bytes) == (0, 0)
     assert (front.gate.loading, front.gate.closed, front.reader.postponed) == (False, None, [])
     assert service.shard.role == scene.log.role
@@ -52,7 +56,7 @@ def check_end(scene: Scene) -> None:
     for client in scene.clients:
         assert client.is_closed
         assert not client.open, client.open
-    assert not scene.service.shard.saving.writer.busy
+    assert not scene.service.shard.log.saving.writer.busy
     assert not scene.children.alive
 
 
@@ -76,9 +80,11 @@ def settle(scene: Scene) -> None:
 
 def fail(scene: Scene, how: str) -> None:
     """Make the node fail. Until it stops, it must run no more commands and write no snapshot."""
-    versions = scene.service.shard.versions
-    logged = versions.logged
-    versions.logged = lambda at, name, own: None if name == UNKNOWN else logged(at, name, own)
+    versions = scene.service.shard.agreement.versions
+    logged = versions.chooser.logged
+    versions.chooser.logged = lambda at, name, own: (
+        None if name == UNKNOWN else logged(at, name, own)
+    )
     for number in range(STEPS):
         if scene.node.failures:
             break

@@ -97,7 +97,7 @@ def test_no_snapshot_is_written_of_half_loaded_data(
 ) -> None:
     with running(tmp_path / "node", log_max=3) as node:
         install(node, file, ["SET", "a", "1"], ["SET", "b", "1"], ["SET", "c", "1"])
-        assert not service(node).shard.saving.writer.busy
+        assert not service(node).shard.log.saving.writer.busy
         may_end.set()
         eventually(lambda: node.engine.applied_index == INDEX)
         assert len(node.data) == 2000
@@ -128,7 +128,7 @@ def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
     with running(tmp_path / "node") as node:
         install(node, file)
         shard = service(node).shard
-        node.in_loop(lambda: shard.loader.load(newer, shard.link.process))
+        node.in_loop(lambda: shard.log.loader.load(newer, shard.link.process))
         may_end.set()
         eventually(lambda: not shard.state.is_loading)
         for _ in range(10):  # turns in which the first load would finish
@@ -147,7 +147,7 @@ def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
 
         node.in_loop(come)
         assert "no handler 'none'" in node.failures[0][0]
-        assert not service(node).shard.saving.writer.busy
+        assert not service(node).shard.log.saving.writer.busy
 
 
 def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_is_loaded(
@@ -162,7 +162,7 @@ def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_i
                 log.append_commands(["INCR", "n"])
             consensus.pump()
             service(node).shard.turn.drain()
-            service(node).shard.saving.write([])
+            service(node).shard.log.saving.write([])
             log.records += [b""] * (INDEX - len(log.records))
             consensus.name(file, INDEX, 1)
             for _ in range(3):
@@ -173,7 +173,7 @@ def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_i
         node.in_loop(come)
         eventually(lambda: node.log.snapshots)
         eventually(lambda: node.engine.applied_index == INDEX + 3)
-        assert node.in_loop(lambda: service(node).shard.applier.commands) == 3
+        assert node.in_loop(lambda: service(node).shard.log.applier.commands) == 3
 
 
 @pytest.mark.from_source

@@ -45,7 +45,7 @@ def steps_of(node: FakeNode, path: str) -> list[int]:
     found: list[int] = []
 
     def load() -> None:
-        for _ in service(node).shard.applier.load(path):
+        for _ in service(node).shard.log.applier.load(path):
             found.append(len(node.data))
 
     node.in_loop(load)

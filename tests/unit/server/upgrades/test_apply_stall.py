@@ -20,11 +20,14 @@ class Scene:
         self.done: list[Any] = []
         self.versions: Any = SimpleNamespace(
             refresh=lambda: None,
-            may_be_unchanged=lambda name: False,
-            foreign={"price": HandlerVersion(1, 7, False)},
-            has_others=has_others,
+            chooser=SimpleNamespace(
+                may_be_unchanged=lambda name: False, foreign={"price": HandlerVersion(1, 7, False)}
+            ),
+            announcer=SimpleNamespace(has_others=has_others),
         )
-        state: Any = SimpleNamespace(fail=lambda text, _: self.said.append(text))
+        state: Any = SimpleNamespace(
+            fail=lambda text, _: self.said.append(text), set_inside_entry=lambda _: None
+        )
         self.stall = ApplyStall(
             self.loop,
             state,
@@ -32,13 +35,13 @@ class Scene:
             lambda: self.done.append("on"),
             lambda error: self.done.append(error.index),
         )
-        self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))
+        self.stall.begin(lacking(50, "price", self.versions.chooser.foreign["price"]))
 
 
 def test_a_stalled_node_resumes_when_the_program_has_the_handler() -> None:
     scene = Scene(has_others=True)
     scene.loop.pass_time(0.2)
-    scene.versions.foreign.clear()
+    scene.versions.chooser.foreign.clear()
     scene.loop.pass_time(0.1)
     assert (scene.done, scene.said) == (["on"], [])
 

@@ -1,0 +1,78 @@
+"""What all subsystems of a shard share, and the rare events that reach them."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.pipe import Ready, RoleStatus
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.dispatch.requester import Requester
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.state import ShardState
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """The objects that every subsystem may use."""
+
+    host: Host
+    settings: Settings
+    loop: asyncio.AbstractEventLoop
+    system: System
+    state: ShardState
+    link: Link
+    sweep_soon: DeferredCall  # call it when something begins to wait, so that it can time out
+    senders_to_flush: list[Requester]  # they have answers to send at the end of the turn
+
+
+class RoleChange(NamedTuple):
+    """The role that the node now shows. It may be the same as before."""
+
+    before: RoleStatus
+    now: RoleStatus
+    is_pending: bool  # the node is elected, but shows that only once an entry of its term applies
+    is_young: bool  # the cluster was founded after this node started
+
+    @property
+    def leads(self) -> bool:
+        return self.now.role == "leader" and self.now.serving
+
+
+class Subsystem:
+    """Builds some of a shard's parts, and passes on the events that concern them.
+
+    The shard calls these methods on all subsystems, in the order in which it has built them.
+    """
+
+    def begin(self) -> None:
+        """The node is about to start consensus. Tools that replay a node's files skip this."""
+
+    def consensus_ready(self, ready: Ready) -> None:
+        """A consensus process has opened its files. That happens again if it is restarted."""
+
+    def role_changed(self, change: RoleChange) -> None:
+        """The node has gained or lost the leadership, or knows another leader or term."""
+
+    def members_changed(self, members: Members) -> None:
+        """An entry or a snapshot has brought a membership."""
+
+    def snapshot_loaded(self) -> None:
+        """A snapshot has replaced all data."""
+
+    def second_passed(self, peers: list[dict[str, Any]]) -> None:
+        """Do the periodic work, in an order of its own. `peers` has the other nodes' status."""
+
+    def settings_changed(self) -> None:
+        """CONFIG SET or the program has changed a setting."""
+
+    def reset_stats(self) -> None:
+        """Zero the counters."""
+
+    def stop(self) -> None:
+        """Cancel timers and close files, because consensus is about to be killed."""

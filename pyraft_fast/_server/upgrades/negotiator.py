@@ -1,0 +1,320 @@
+"""Proposes the next agreement, normally as the leader.
+
+Writes wait until the cluster has risen to `LEVEL_MIN`, and `why_too_old` says what holds that up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final
+
+from pyraft_fast._commands.state.agreement import (
+    AGREE,
+    LEVEL,
+    LEVEL_MIN,
+    NEEDS_RELEASE,
+    Agreement,
+    HandlerVersion,
+    read_agreement,
+)
+from pyraft_fast._commands.state.databases import COUNT
+from pyraft_fast._commands.state.rules import RANDOM_SEEDS
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.upgrades import (
+    NodeOffers,
+    is_converting,
+)
+from pyraft_fast._commands.words import Words
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.upgrades.agreement import (
+    can,
+    next_agreement,
+)
+from pyraft_fast._server.upgrades.announcer import Announcer
+from pyraft_fast._server.upgrades.owner import VersionOwner
+from pyraft_fast._server.upgrades.peers import UNREPORTED
+from pyraft_fast.errors import RaftException, TryAgain
+from pyraft_fast.future import Future
+
+AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
+
+
+def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
+    """The error for a command that needs a level which some nodes are not known to have."""
+    if older:
+        return TryAgain(
+            f"'{name}' was not executed: some nodes run an older release ({', '.join(older)}); it "
+            "can be used when all are upgraded"
+        )
+    return TryAgain(
+        f"'{name}' was not executed: some nodes have not reported their release yet "
+        f"({', '.join(silent)}); try again when all have started"
+    )
+
+
+def do_agree(node: Context, words: Words) -> bool:
+    """Apply `AGREE index agreement [seed]`, and return whether it took effect.
+
+    This is a compare-and-set: it replaces only the agreement that entry `index` established. The
+    new one gets the index of the current entry, which is `store.version`.
+    """
+    store = node.store
+    if store.agreement.index != words[1]:
+        return False  # it was made without knowing the newest one
+    agreement = read_agreement(words[2])
+    if store.level < LEVEL_MIN <= agreement.level and is_converting(store):
+        # A migration from below LEVEL_MIN is still converting items. At the new level, it would
+        # convert the remaining ones in another way, so the level must wait.
+        return False
+    if len(words) > 3:
+        store.databases.seed = words[3]
+    store.agree(agreement._replace(index=store.version))
+    return True
+
+
+class Negotiator:
+    """Decides when this node proposes an agreement, and which one.
+
+    - Only an entry changes the agreement, and only if it names the agreement that it replaces.
+    - The level never falls. It rises only when needed. Above `LEVEL_MIN`, every member must have
+      reported that it knows the new level.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        system: System,
+        announcer: Announcer,
+        owner: VersionOwner,
+    ) -> None:
+        self.host = host
+        self.loop = loop
+        self.folder = settings.folder
+        self._databases = settings.databases
+        self._new_seed = system.new_seed
+        self._announcer = announcer
+        self._owner = owner
+        self.leads = False
+        self._is_young = False  # the cluster was founded after this node started
+        # The `index` of the agreement that our last proposal replaces, and the loop's time at which
+        # we may repeat that proposal. -1 matches no agreement, and so allows a proposal at once.
+        self._proposed = (-1, 0.0)
+        self._asked_level = LEVEL_MIN  # the highest level that this node has needed
+
+    def lead(self, leads: bool, is_young: bool) -> None:
+        """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
+        self.leads, self._is_young = leads, is_young
+        # Our proposal of a level has not been applied yet. Repeat it without the usual delay, so
+        # that it gets into the log ahead of the writes that wait for it.
+        if self._asked_level > self.host.store.level:
+            self._proposed = (-1, 0.0)
+
+    def follow_up(self) -> None:
+        """Propose the migrations and the agreement that are due. Do not call it inside an entry."""
+        self._announcer.machines.drive(self.leads)
+        self.consider()
+
+    def propose_database_count(self) -> None:
+        """As leader, replicate the configured number of databases, which all nodes must share."""
+        store = self.host.store
+        differs = store.databases.count != self._databases
+        if self.leads and differs and store.level >= LEVEL_MIN:
+            self._owner.write_ahead([COUNT, self._databases])
+
+    def propose_shift(self, shift_ms: int) -> None:
+        """Propose to record that the members' wall clocks are `shift_ms` ahead of the log's."""
+        agreement = self.host.store.agreement
+        self._offer(agreement, agreement._replace(shift_ms=shift_ms))
+
+    def need(self, level: int, name: str) -> RaftException | None:
+        """Propose the level that a command needs, or return why that is not possible yet."""
+        agreement = self.host.store.agreement
+        if level <= max(agreement.level, LEVEL_MIN):
+            return None
+        if unknown := self._announcer.peers.below(level):
+            older = [nid for nid in unknown if self._announcer.peers.program_of(nid).level]
+            return needs_upgrade(name, older, unknown)
+        self._asked_level = max(self._asked_level, level)
+        self._offer_next(agreement)
+        return None
+
+    def want(self, level: int) -> None:
+        """Propose a level as soon as all members are known to have it."""
+        self._asked_level = max(self._asked_level, level)
+        self.consider()
+
+    def agree_early(self, key: str) -> HandlerVersion | None:
+        """If the next agreement would allow a command, propose it now and return that version."""
+        agreement = self.host.store.agreement
+        changed = self._next(agreement)
+        if changed is None or not isinstance(allowed := changed.commands.get(key), HandlerVersion):
+            return None
+        self._offer(agreement, changed)
+        return allowed
+
+    def consider(self) -> None:
+        """Propose a new agreement if the nodes' programs call for one, and that is our job."""
+        self._announcer.warn_conflicts()
+        self._announcer.share_outline()
+
+        agreement = self.host.store.agreement
+        replaced_index, retry_at = self._proposed
+        is_in_flight = replaced_index == agreement.index and self.loop.time() < retry_at
+        if not is_in_flight and self._should_propose(agreement):
+            self._offer_next(agreement)
+
+    def _should_propose(self, agreement: Agreement) -> bool:
+        """Whether this node proposes agreements. The leader does, and in two cases a follower."""
+        if agreement.level < LEVEL_MIN:
+            # A leader with an older release would stay at this level, where we take no writes. So a
+            # follower proposes too, unless all members are known to be as new as we are. We must
+            # have caught up, because the level also looks this low while the data are being loaded.
+            return self._announcer.is_current and (self.leads or not self.is_known(LEVEL))
+
+        # A command that needs a higher level calls `need` only once, on the node that receives it.
+        # The leader does not know of that, so the follower repeats its own proposal. It must hear a
+        # majority (`+ 1` counts itself), since the proposal leaves out the nodes that it cannot
+        # hear.
+        active, _ = self._announcer.active_programs()
+        has_majority = 2 * len(active) > len(self._announcer.peers.members) + 1
+        return self.leads or (has_majority and self._asked_level > agreement.level)
+
+    def _offer_next(self, agreement: Agreement) -> None:
+        if (changed := self._next(agreement)) is not None:
+            self._offer(agreement, changed)
+
+    def _next(self, agreement: Agreement) -> Agreement | None:
+        """The agreement to propose, or None if the current one is right or has to stay."""
+        # A member that has only just joined gets half a second to report, before we propose the
+        # first agreement that allows writes.
+        if self.why_too_old() or (
+            agreement.level < LEVEL_MIN and self._announcer.peers.has_newcomers()
+        ):
+            return None
+
+        # Go no higher than needed, so that nodes can return to their previous release.
+        level = max(agreement.level, LEVEL_MIN)
+        wanted_level = LEVEL if self._is_young else self._asked_level
+        higher = range(level + 1, wanted_level + 1)
+        level = max(filter(self.is_known, higher), default=level)
+        return next_agreement(agreement, level, *self._announcer.active_programs(), self.host.nid)
+
+    def why_too_old(self) -> str:
+        """Why a cluster that is below `LEVEL_MIN` cannot rise to it yet, or ""."""
+        if self.host.store.level >= LEVEL_MIN or self._is_young:
+            return ""
+        if is_converting(self.host.store):
+            return "a migration that an earlier release began has yet to finish"
+        silent = ", ".join(self._announcer.peers.below(LEVEL_MIN))
+        return silent and (
+            f"the log has the format of release 0.{self.host.store.level}, and some nodes "
+            f"({silent}) have not reported that they run 0.{LEVEL_MIN} or later; start, upgrade or "
+            "remove them"
+        )
+
+    def is_known(self, level: int) -> bool:
+        """Whether all members, including absent ones, have reported at least this level."""
+        return not self._announcer.peers.below(level)
+
+    def _offer(self, agreement: Agreement, changed: Agreement) -> None:
+        """Propose to replace `agreement` with `changed`."""
+        self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
+        words = [AGREE, agreement.index, changed.encode()]
+        # From the level RANDOM_SEEDS on, commands' random numbers depend on a replicated seed. The
+        # entry that reaches this level carries the first one.
+        if agreement.level < RANDOM_SEEDS <= changed.level:
+            words.append(self._new_seed())
+        self._owner.write_ahead(words)
+
+        # An older release would accept a level that it does not know, and misread the log. So we
+        # add a command that it lacks. It stops there, and the command's name tells it why.
+        if changed.level > max(agreement.level, LEVEL_MIN):
+            self._owner.write_ahead([NEEDS_RELEASE[changed.level]])
+
+    def is_settling(self) -> bool:
+        """Whether some commands may be refused now but become usable shortly.
+
+        That is so while a member has not reported yet, or an agreement is on its way.
+        """
+        agreement = self.host.store.agreement
+        if agreement.level < LEVEL_MIN or self._announcer.machines.is_due:
+            return True
+        silent = set(self._announcer.active_programs()[1])
+        keys = [
+            key
+            for key in self._announcer.mine.offers
+            if not self._announcer.machines.machine_of(key)
+        ]
+        known = [agreement.commands.get(key, ()) for key in keys]
+        # Look for a handler that is not listed yet, or is refused only because of awaited nodes.
+        return any(
+            not isinstance(handler_version, HandlerVersion) and silent.issuperset(handler_version)
+            for handler_version in known
+        )
+
+    # For migrations. These methods implement `_commands.upgrades.MigrationHost`.
+
+    def machine_offers(self) -> Mapping[str, NodeOffers]:
+        """Return the classes of each active node. An awaited node is listed with none."""
+        counted, silent = self._announcer.active_programs()
+        return {nid: counted.get(nid, UNREPORTED).machines for nid in (*counted, *silent)}
+
+    def propose(self, words: list[Any]) -> None:
+        self._owner.write_ahead(words)
+
+    def save(self, saved: Future, path: str) -> bool:
+        return self._owner.save_copy(saved, path)
+
+    def switched(self) -> None:
+        """Let reads go on, now that a machine's switch to its next version has ended."""
+        self._owner.update_serving()
+
+    def overview(self) -> dict[str, Any]:
+        """Describe the levels of the cluster and its nodes, and the versions of its handlers."""
+        agreement = self.host.store.agreement
+        levels = {
+            nid: self._announcer.peers.program_of(nid).level
+            for nid in self._announcer.peers.members
+        }
+        commands = agreement.commands.items()
+        return {
+            "level": agreement.level,
+            "nodes": dict(sorted({**levels, self.host.nid: LEVEL}.items())),
+            "handlers": {
+                key: handler_version.version
+                for key, handler_version in commands
+                if isinstance(handler_version, HandlerVersion)
+                and not self._announcer.machines.machine_of(key)
+            },
+            # Checksums of each handler's source, if our preferred version (`[:1]`) is the agreed
+            # one.
+            "definitions": {
+                key: dict(self._announcer.functions.definitions.get(key, {}))
+                for key, handler_version in commands
+                if isinstance(handler_version, HandlerVersion)
+                and can(self._announcer.mine.offers.get(key, ())[:1], handler_version)
+            },
+            "stated_versions": {key: self._stated_by_all(key) for key in agreement.commands},
+            "refused": {
+                key: [*handler_version]
+                for key, handler_version in commands
+                if not isinstance(handler_version, HandlerVersion)
+            },
+        }
+
+    def _stated_by_all(self, key: str) -> list[int]:
+        """The versions of a handler that every active node declares with `@version`."""
+        by_node = [
+            {
+                handler_version.version
+                for handler_version in program.offers.get(key, ())
+                if handler_version.stated
+            }
+            for program in self._announcer.active_programs()[0].values()
+        ]
+        return sorted(set.intersection(*by_node))

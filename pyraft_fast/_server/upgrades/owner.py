@@ -1,0 +1,34 @@
+"""What this package needs from the rest of the serving process."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from pyraft_fast._server.upgrades.agreement import Program
+from pyraft_fast.future import Future
+
+
+class VersionOwner(Protocol):
+    def write_ahead(self, words: list[Any]) -> None:
+        """Propose a system command, ahead of the clients' unsent writes."""
+
+    def send_note(self, nid: str, note: bytes) -> None:
+        """Send a note to one node, or to all others for ""."""
+
+    def describe(self, program: Program) -> Program:
+        """Add this node's clock, its memory use and the time of its start to an announcement."""
+
+    def save_copy(self, saved: Future, path: str) -> bool:
+        """Write a snapshot for a migration; see `MigrationHost.save`."""
+
+    def update_loading(self) -> None:
+        """Decide again whether clients are held."""
+
+    def update_serving(self) -> None:
+        """Decide again whether reads and writes may start."""
+
+    def agreement_changed(self) -> None:
+        """An entry has changed the agreement."""
+
+    def peer_memory_changed(self) -> None:
+        """Another node has become full, or has room again."""
