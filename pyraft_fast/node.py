@@ -141,8 +141,8 @@ class RaftNode(NodeContextManager):
         self.worker.init_node(self)
         self.machines = Machines(
             self,
-            in_direct_read=lambda: self.engine.in_direct_read(),
-            cluster=lambda: self.engine.cluster(),
+            in_direct_read=lambda: self.engine.thread.in_direct_read(),
+            cluster=lambda: self.engine.status.cluster(),
             is_drill=settings.drill,
         )
         self._machine_calls: dict[str | float | None, Any] = {}  # by read level or timeout
@@ -151,28 +151,28 @@ class RaftNode(NodeContextManager):
         self._feed = self.machines.feed
         self._sender = ProgramSender(self)
         self._supervisor = TaskSupervisor(
-            self, self.engine.submit, settings.leader_tasks, self._is_in_later_group
+            self, self.engine.calls.submit, settings.leader_tasks, self._is_in_later_group
         )
         if self._supervisor:
             self.machines.add(TaskLock)
-            self.engine.on_event = self._supervisor.wake
+            self.engine.report_events_to(self._supervisor.wake)
 
     # State
 
     @property
     def index(self) -> int:
         """Index of the last applied log entry."""
-        return self.engine.applied_index
+        return self.engine.status.applied_index
 
     @property
     def commit_index(self) -> int:
         """The same as `index`. The leader may have committed later entries."""
-        return self.engine.applied_index
+        return self.engine.status.applied_index
 
     @property
     def last_checkpoint(self) -> int:
         """Index of the newest snapshot (0: none yet)."""
-        return self.engine.snapshot_index
+        return self.engine.status.snapshot_index
 
     @property
     def peers(self) -> dict[str, Peer]:
@@ -182,11 +182,11 @@ class RaftNode(NodeContextManager):
     @property
     def random(self) -> random.Random:
         """A random generator for handlers. For a given command it is the same on every node."""
-        return self.engine.random
+        return self.engine.thread.random
 
     def get_peers(self) -> dict[str, Peer]:
         """The other members by id. The information may be up to a second old."""
-        info = self.engine.cluster_info()
+        info = self.engine.status.cluster_info()
         peers: dict[str, Peer] = {}
         for member in info.get("members", []):
             nid = str(member["nid"])
@@ -208,7 +208,7 @@ class RaftNode(NodeContextManager):
         """
         if self.state != "l":
             return None
-        members = self.engine.cluster_info().get("members", [])
+        members = self.engine.status.cluster_info().get("members", [])
         waits = [int(member.get("contact_ms", 0)) for member in members]
         return max([0, *waits]) / 1000
 
@@ -297,7 +297,7 @@ class RaftNode(NodeContextManager):
 
     def _retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
         if self._is_left_to_server():  # no retry could help
-            return self.engine.submit(words)
+            return self.engine.calls.submit(words)
         return self._sender.retry(words, blocks, timeout)
 
     def _is_in_later_group(self) -> bool:
@@ -322,7 +322,7 @@ class RaftNode(NodeContextManager):
             self._check_group(machine)
             return function()
 
-        return self.engine.read(name, checked)
+        return self.engine.calls.read(name, checked)
 
     def changes(
         self,
@@ -338,7 +338,7 @@ class RaftNode(NodeContextManager):
         With `lazy`, the dicts of that state are read-only mappings that decode items on access.
         With `backlog_bytes`, the node keeps up to that much of what this reader has yet to read.
         """
-        if not self.engine.running and self.engine.remote is None:
+        if not self.engine.thread.running and self.engine.calls.remote is None:
             self._feed.keep()
         position = None if since is None else read_position(since)
         read = partial(self._read_machine, machine)
@@ -360,7 +360,7 @@ class RaftNode(NodeContextManager):
 
         Raises Unavailable if it cannot reach a majority.
         """
-        return self.engine.catch_up()
+        return self.engine.calls.catch_up()
 
     # For ports of the program's own
 
@@ -370,7 +370,7 @@ class RaftNode(NodeContextManager):
         If you give the `client`'s address, ACL LOG records a wrong password for a known user.
         Raises WrongPass, and Unavailable while the node does not know the cluster's users.
         """
-        if not self.engine.knows_users:
+        if not self.engine.status.knows_users:
             raise TryAgain("the node is starting, or runs in another process")
         users = self.store.databases.users
         try:
@@ -378,12 +378,12 @@ class RaftNode(NodeContextManager):
         except WrongPass:
             if client and name in users.known:
                 entry = PASSWORD, TOPLEVEL, "AUTH", name, f"addr={client}"
-                self.engine.soon(partial(users.denials.record, *entry))
+                self.engine.calls.soon(partial(users.denials.record, *entry))
             raise
 
     def tls_context(self) -> ssl.SSLContext | None:
         """The context of `--tls-port`, or None. Ask for each client: certificates get renewed."""
-        return self.engine.tls_context()
+        return self.engine.status.tls_context()
 
     def check_peer(self, client: socket.socket) -> None:
         """Raise Denied if `--protected` keeps this client out."""
@@ -413,7 +413,7 @@ class RaftNode(NodeContextManager):
         Returns its value or raises its error. With `async_run`, returns a Future instead.
         """
         self._warn_of_types(cmd, worker_offset)
-        future = self.engine.submit(cmd, worker_offset, not async_run)
+        future = self.engine.calls.submit(cmd, worker_offset, not async_run)
         return future if async_run else future.get(REQUEST_SECONDS)
 
     def request(self, *cmd: Any, strict: bool = False) -> Any:
@@ -428,13 +428,13 @@ class RaftNode(NodeContextManager):
                 raise
             if isinstance(error, CrossSlot) and self.store.tracker.runs_handler():
                 raise  # as a falsy value, it would pass for a missing key
-            is_value = not self.engine.in_loop() or self.store.behaviour.guards_handlers
+            is_value = not self.engine.thread.in_loop() or self.store.behaviour.guards_handlers
             return own(error, is_value)
 
     def request_async(self, *cmd: Any) -> Future:
         """Run a command; the Future can be waited for, awaited, or given a callback."""
         self._warn_of_types(cmd, 0)
-        return self.engine.submit(cmd)
+        return self.engine.calls.submit(cmd)
 
     def _warn_of_types(self, words: Any, target: int) -> None:
         """Warn of numbers as names, of bytes as text, and of tuples, which the log makes lists."""
@@ -458,31 +458,31 @@ class RaftNode(NodeContextManager):
 
     def request_change(self, op: str, nid: str, addr: str = "") -> Future:
         """Change the membership: op is add, observe, remove, promote, demote or address."""
-        return self.engine.change(op, nid, addr)
+        return self.engine.requests.change(op, nid, addr)
 
     def request_transfer(self, nid: str = "") -> Future:
         """Transfer leadership to `nid`, or by default to the most up-to-date voter."""
-        return self.engine.transfer(nid)
+        return self.engine.requests.transfer(nid)
 
     def request_status(self) -> Future:
         """Fetch the current consensus state as a dict. `info_fields` may be a second old."""
-        return self.engine.status()
+        return self.engine.requests.status()
 
     def request_snapshot(self) -> Future:
         """Write a snapshot; the value is True."""
         asked = Future(("checkpoint",))
-        self.engine.checkpoint().add_done_callback(
+        self.engine.requests.checkpoint().add_done_callback(
             lambda done: asked.set(done.value if isinstance(done.value, BaseException) else True)
         )
         return asked
 
     def request_backup(self) -> Future:
         """Start a backup of the current data for a client to download. The value is its name."""
-        return self.engine.begin_backup()
+        return self.engine.requests.begin_backup()
 
     def request_backup_piece(self, name: str, offset: int) -> Future:
         """Fetch a backup's length (-1 while it is being written) and the bytes at `offset`."""
-        return self.engine.read_backup(name, offset)
+        return self.engine.requests.read_backup(name, offset)
 
     def add_node(self, nid: str, addr: str) -> bool:
         """Add a running node that is waiting to join. Returns False if that is refused."""
@@ -494,7 +494,7 @@ class RaftNode(NodeContextManager):
 
     def _change_members(self, op: str, nid: str, addr: str) -> bool:
         try:
-            self.engine.change(op, nid, addr).get(REQUEST_SECONDS)
+            self.engine.requests.change(op, nid, addr).get(REQUEST_SECONDS)
         except RaftException as error:
             self.log_warn(f"{op} {nid} refused: {error}")
             return False
@@ -510,7 +510,7 @@ class RaftNode(NodeContextManager):
         worker.worker_offset = offset
         self.worker_map[offset] = worker
         worker.init_node(self)
-        if self.engine.running:
+        if self.engine.thread.running:
             worker.start(self)
 
     register_worker = regist_worker
@@ -523,7 +523,7 @@ class RaftNode(NodeContextManager):
         Returns False if the node already has files, such as those from `restore`, which it then
         keeps using. Raises StorageError if the snapshot cannot be read.
         """
-        if self.engine.running or self.engine.remote is not None:
+        if self.engine.thread.running or self.engine.calls.remote is not None:
             raise StartError("load() must be called before start()")
         self._loaded = locate(filename, self.settings)
         fingerprint = import_if_free(self._loaded, self.settings)
@@ -541,7 +541,7 @@ class RaftNode(NodeContextManager):
 
     def checkpoint(self, filename: str | None = None) -> str:
         """Write a snapshot now and return its path. If `filename` is given, put a copy there."""
-        return str(self.engine.checkpoint(filename).get())
+        return str(self.engine.requests.checkpoint(filename).get())
 
     def get_snapshot(self) -> str:
         """All data as one JSON string, for inspection."""
@@ -555,7 +555,7 @@ class RaftNode(NodeContextManager):
 
         A separate thread reads the files, and returns at most LOG_ITEMS_MAX items.
         """
-        last = self.engine.applied_index
+        last = self.engine.status.applied_index
         until = last + 1 if end is None else min(end, last + 1)
         return read_later(self.settings.folder, self.nid, start or 0, until)
 
@@ -563,11 +563,11 @@ class RaftNode(NodeContextManager):
 
     def info_fields(self) -> dict[str, Any]:
         """The fields that INFO shows."""
-        return self.engine.fetch_info()
+        return self.engine.status.fetch_info()
 
     def reset_stats(self) -> None:
         """Zero the counters that INFO shows."""
-        self.engine.reset_stats()
+        self.engine.status.reset_stats()
 
     def config_get(self) -> dict[str, str]:
         """The settings that CONFIG GET shows."""

@@ -3,7 +3,7 @@
 The node's *engine* passes commands to the serving thread of this process. A plain call goes
 straight to it if the node runs here. Any other call may need retries, and becomes a `ProgramCall`.
 The node can move between two attempts, as when its worker dies and this one takes over. So each
-attempt asks `engine.elsewhere()` again.
+attempt asks `calls.elsewhere()` again.
 
 `ProgramSender` does that work. `RetryingCalls` is the object that `node.retrying(5)` returns.
 
@@ -73,14 +73,8 @@ class RemoteOwner(Protocol):
     connections: NodeConnections
 
 
-class ProgramEngine(Protocol):
-    """The parts of `_server.process.engine.Engine` that calls use.
-
-    `elsewhere` returns the node if another process runs it, and otherwise None. `in_handler` tells
-    whether this thread is executing a command. `submit` sends a command to wherever the node is,
-    and `submit_here` always to this process. `submit_read` is for a machine's read, which it may
-    run in the caller's thread; `may_wait` is True for a blocking one.
-    """
+class NodeCalls(Protocol):
+    """The parts of `_server.process.engine_calls.EngineCalls` that are used here."""
 
     @property
     def remote(self) -> object:
@@ -91,6 +85,13 @@ class ProgramEngine(Protocol):
     def submit(self, words: Words, target: int = 0, blocks: bool = False) -> Future: ...
     def submit_here(self, words: Words, target: int) -> Future: ...
     def submit_read(self, words: Words, level: ReadLevel | None, may_wait: bool) -> Future: ...
+
+
+class ProgramEngine(Protocol):
+    """The part of a node's engine that is used here."""
+
+    @property
+    def calls(self) -> NodeCalls: ...
 
 
 class TableHolder(Protocol):
@@ -232,7 +233,7 @@ class ProgramSender(Sender):
         self, words: list[Any], blocks: bool, level: ReadLevel | None, timeout: float | None
     ) -> Future:
         """Call a machine's command, and retry it for `timeout` seconds unless that is None."""
-        engine = self.node.engine
+        calls = self.node.engine.calls
         name = words[0]
         machines = self.node.machines
         method = machines.methods[name]
@@ -241,17 +242,17 @@ class ProgramSender(Sender):
         # the command has another meaning then refuses it.
         words[0] = machines.pinned_names[name]
 
-        if timeout is None and (engine.remote is None or engine.elsewhere() is None):
+        if timeout is None and (calls.remote is None or calls.elsewhere() is None):
             if method.is_write:
-                return engine.submit(words)
-            return engine.submit_read(words, level, method.waits)
+                return calls.submit(words)
+            return calls.submit_read(words, level, method.waits)
 
         # The engine refuses a write that the handler of a read or a write sends. A write's handler
         # may run on every node and in every replay, and would send it each time. The engine
         # recognizes a handler by its thread, so an attempt from the timer thread would escape the
         # check. We therefore submit from this thread.
-        if method.is_write and engine.in_handler():
-            return engine.submit(words)
+        if method.is_write and calls.in_handler():
+            return calls.submit(words)
 
         kind = self._kinds.get(name)
         if kind is None:
@@ -264,15 +265,15 @@ class ProgramSender(Sender):
 
     def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
         """Send a handler's or a built-in command, and retry it for `timeout` seconds."""
-        engine = self.node.engine
+        calls = self.node.engine.calls
         words = self._with_real_name(words, 0)
 
         # Two cases get no retries. A misspelt name should fail at once, but `ProgramCall.failed`
         # would retry it. And the engine must see a handler's command in the handler's own thread,
         # where it runs a read at once, and can refuse a write (see `ask`).
         is_unknown = self.node.worker_map[0].table.resolve(words[0]) is None
-        if is_unknown or engine.in_handler():
-            return engine.submit(words, 0, blocks)
+        if is_unknown or calls.in_handler():
+            return calls.submit(words, 0, blocks)
         return self.request(words, 0, blocks, timeout)
 
     def request(
@@ -360,9 +361,9 @@ class ProgramSender(Sender):
     def _attempt(self, call: ProgramCall, blocks: bool) -> None:
         """Send a call once, to this process's engine or to the process with the node."""
         operation = call.operation
-        engine = self.node.engine
+        calls = self.node.engine.calls
         now = self.clock.time()
-        remote = engine.elsewhere()
+        remote = calls.elsewhere()
 
         if remote is not None and remote.connections.why_not_ready is not None:
             call.failed(remote.connections.no_node(), has_no_node=True)
@@ -390,7 +391,7 @@ class ProgramSender(Sender):
     def _sample_clock(self, call: ProgramCall) -> None:
         """Ask for the cluster's time, and go on with the call when the answer arrives."""
         sent = self.clock.time()
-        sampling = self.node.engine.submit(["RAFT.CLOCK"])
+        sampling = self.node.engine.calls.submit(["RAFT.CLOCK"])
         call.depend_on(sampling)
 
         # This names the thread that will answer. A wait in that thread raises instead of hanging.
@@ -405,13 +406,13 @@ class ProgramSender(Sender):
             self.send(call)
 
     def _send_here(self, call: ProgramCall, envelope: list[Any]) -> None:
-        engine = self.node.engine
+        calls = self.node.engine.calls
         kind = call.operation.kind
         words = call.cmd if call.packed is None else objects.unpack(call.packed)
         if kind.method is not None and kind.is_read:
-            attempt = engine.submit_read(words, call.level, kind.waits)
+            attempt = calls.submit_read(words, call.level, kind.waits)
         else:
-            attempt = engine.submit_here(wrap(envelope, words), call.worker_offset)
+            attempt = calls.submit_here(wrap(envelope, words), call.worker_offset)
         call.depend_on(attempt)
         call.resolver_thread_id = attempt.resolver_thread_id
         attempt.add_done_callback(partial(self._answered, call))

@@ -170,13 +170,13 @@ class NodeContextManager(Lifecycle):
             # It is past that point once the engine runs. A shared node may never run its engine
             # here, so we look at `_stopped`, which `start` clears right after the flag.
             is_sharing = self._this_run.sharing is not None and not self._stopped.is_set()
-            if self.engine.running or is_sharing:
+            if self.engine.thread.running or is_sharing:
                 self.shutdown()
             with contextlib.suppress(Exception):
                 self._with_block.starting.get(POLL_SECONDS)
 
         # A client of a shared node runs no engine, so only `_stopped` shows that it has started.
-        if self.engine.running or not self._stopped.is_set():
+        if self.engine.thread.running or not self._stopped.is_set():
             self.shutdown()
         self.join()
 

@@ -19,10 +19,6 @@ A dedicated process finds the node by importing the program's modules again. Whi
 "Worker" has two meanings here. In `worker_map`, it is pyraft's `Worker`: a table of command
 handlers, with a port at some offset from the node's. The engine serves the one at offset 0, and we
 start the others. Where a node is shared, a worker is a process of the web server.
-
-`engine.uses_folder` is False only under the `replay` tool, which runs the program with an engine of
-its own. The node must then neither touch its data folder nor be shared. `engine.remote` is set if
-our calls may go to a node in another process.
 """
 
 from __future__ import annotations
@@ -152,7 +148,7 @@ class Lifecycle(DataView):
     @property
     def state(self) -> str:
         """`l` leader, `f` follower (or learner), `c` candidate (or not yet a member)."""
-        return LETTERS.get(self.engine.role, "c")
+        return LETTERS.get(self.engine.status.role, "c")
 
     @state.setter
     def state(self, state: str) -> None:
@@ -177,12 +173,12 @@ class Lifecycle(DataView):
     @_OverridableProperty
     def leader(self) -> str | None:
         """The id of the leader, or None if this node knows of none."""
-        return self.engine.leader or None
+        return self.engine.status.leader or None
 
     @property
     def term(self) -> int:
         """The current term, as last reported by the consensus process."""
-        return self.engine.term
+        return self.engine.status.term
 
     @property
     def shutdown_flag(self) -> bool:
@@ -227,7 +223,7 @@ class Lifecycle(DataView):
         if self.shutdown_flag:
             self._stopped.wait()  # the previous shutdown is still in progress
         # With `remote` set, we are a client of a shared node, or a start is postponed already.
-        if self.engine.running or self.engine.remote is not None:
+        if self.engine.thread.running or self.engine.calls.remote is not None:
             return
 
         check_host()  # refuses to run under eventlet, for example
@@ -271,7 +267,7 @@ class Lifecycle(DataView):
         `RaftNode` then does not retry its calls, since no retry could succeed. We assume this only
         in the main thread, since another thread may call just before the main one starts the node.
         """
-        if self._this_run.is_requested or self.engine.has_run or not self.is_shared:
+        if self._this_run.is_requested or self.engine.thread.has_run or not self.is_shared:
             return False
         return threading.current_thread() is threading.main_thread()
 
@@ -392,7 +388,7 @@ class Lifecycle(DataView):
         listener = startup.listen(host, port, HTTP_BACKLOG, "for --http", "--http")
 
         def start() -> Web:
-            web = Web(self.engine, listener)
+            web = Web(self.engine.status, self.engine.calls.submit, listener)
             forks.watch(web)  # a forked child must not keep its sockets
             web.start()
             return web
@@ -420,7 +416,7 @@ class Lifecycle(DataView):
             try:
                 # This succeeds once the node has every acknowledged write, and fails without a
                 # leader.
-                self.engine.catch_up().get()
+                self.engine.calls.catch_up().get()
                 return
             except RaftException as error:
                 now = time.monotonic()
@@ -436,7 +432,7 @@ class Lifecycle(DataView):
 
     def _awaited_members(self) -> str:
         """Name the members that a node without a leader has no link to, for its warning."""
-        info = self.engine.cluster_info()
+        info = self.engine.status.cluster_info()
         if info.get("leader_nid"):
             return ""
 
@@ -459,7 +455,7 @@ class Lifecycle(DataView):
 
         # The serving thread gets here after a failure, or for the SHUTDOWN command. Both end a
         # shared node for all workers. A call from any other thread concerns only this process.
-        self._this_run.ends_for_all = self.engine.in_loop()
+        self._this_run.ends_for_all = self.engine.thread.in_loop()
 
         # If a machine's write has called `shutdown`, the engine reports that write as a crash, and
         # the other nodes then try it in a fork first. Otherwise a machine's timer would run the
@@ -575,7 +571,7 @@ class Lifecycle(DataView):
 
         A restarted node replays its log, and would otherwise stop again at the same entry.
         """
-        if time_ms >= self.engine.started_ms:
+        if time_ms >= self.engine.status.started_ms:
             self.engine.stop_with_all()  # the engine will wait for the others' last writes
             self.shutdown()
 

@@ -193,7 +193,7 @@ class Cluster:
         return self.leader.node.machines.submit_pinned(self._submit, words)
 
     def _submit(self, words: Sequence[Any]) -> Future:
-        answer: Future = self.leader.node.engine.submit(words)
+        answer: Future = self.leader.node.engine.calls.submit(words)
         return answer
 
     @property

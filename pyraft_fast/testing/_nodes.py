@@ -44,7 +44,7 @@ class SimulatedNode(RaftNode):
 
     def _find(self, machine: type[Machine]) -> Machine:
         """Look up a machine, and add it first if the test, and not a handler, asks for it."""
-        if self.adds_machines and not self.engine.is_handling:
+        if self.adds_machines and not self.engine.calls.is_handling:
             self.engine.program.add(machine)
         return super()._find(machine)
 
@@ -89,7 +89,7 @@ class SimulatedNode(RaftNode):
     def wait_ready(self, seconds: float | None = None) -> None:
         """Raise NoAnswer if the node is cut off from a majority. Waiting would not change that."""
         try:
-            self.engine.catch_up().get()  # a linearizable read, which needs a majority
+            self.engine.calls.catch_up().get()  # a linearizable read, which needs a majority
         except RaftException as error:
             raise NoAnswer(f"node {self.nid} is not ready: {error}") from None
 
@@ -150,7 +150,7 @@ def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
     """Turn a program's node into a simulated one. Returns a function that turns it back."""
     kind = type(real)
     before = dict(vars(real))
-    if isinstance(real, SimulatedNode) or real.engine.running:
+    if isinstance(real, SimulatedNode) or real.engine.thread.running:
         raise ConfigError(
             f"node {real.nid} is running or already replaced: start it in the server's lifespan "
             "or configuration, not when its module is imported"

@@ -34,7 +34,10 @@ from pyraft_fast._native._system import MARK_BYTES
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.engine_calls import EngineCalls
+from pyraft_fast._server.process.engine_requests import OperatorRequests
 from pyraft_fast._server.process.service import STATUS_SECONDS, NodeService
+from pyraft_fast._server.process.serving_thread import ServingThread
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._storage.disk import OsDisk
@@ -65,52 +68,53 @@ class ReplicaOwner(SimulatedTime, Protocol):
         """Return the path for a snapshot that covers the log up to `index`."""
 
 
-class SimulatedEngine(Engine):
-    """Runs the cluster's loop in the thread of each call."""
+class SimulatedThread(ServingThread):
+    """Whichever thread is running the cluster's timeline."""
+
+    service: InProcessReplica
 
     # Normally this says whether the serving thread runs. If it were True, a `Worker` that the
     # program adds to the node would be started at once, and would listen on a real port.
     running = False
 
-    def __init__(self, replica: InProcessReplica, program: ProgramCode) -> None:
-        super().__init__(replica.node, replica.settings)
-        self.program = program
-        self.owner = replica.owner
-        self.group = replica.group
-
-        # Set the fields that a real engine sets when its thread starts.
-        self._replica = self._service = replica
-        self._loop = replica.loop
-        self._ended.clear()
-
     def in_loop(self) -> bool:
         """Whether the calling thread is the one that is running the timeline."""
-        return self.group.timeline.running_thread == threading.get_ident()
+        return self.service.group.timeline.running_thread == threading.get_ident()
+
+
+class SimulatedCalls(EngineCalls):
+    """Runs the cluster's loop in the thread of each call."""
+
+    _thread: SimulatedThread
+
+    @property
+    def _replica(self) -> InProcessReplica:
+        return self._thread.service
 
     @property
     def is_handling(self) -> bool:
         """Whether the caller is a handler of this node."""
-        return self._replica.handling and self.in_loop()
+        return self._replica.handling and self._thread.in_loop()
 
     def drive(self, start: Callable[[], Future]) -> Future:
         """Start a call and run the loop. Waiting for the returned future advances the clock.
 
         A handler is already inside the loop, so its calls are only started.
         """
-        return start() if self.is_handling else self.owner.run(start)
+        return start() if self.is_handling else self._replica.owner.run(start)
 
     def submit_here(self, words: Words, target: int, level: ReadLevel | None = None) -> Future:
         """Submit a command to this node, or to the one that has replaced it in a restart."""
         if self._replica.state.is_stopping:  # a retried call outlives a restart
             successor: Engine = self._replica.successor.node.engine
-            return successor.submit_here(words, target, level)
+            return successor.calls.submit_here(words, target, level)
         return self.drive(partial(super().submit_here, words, target, level))
 
-    def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
+    def in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         """Run `action`, which completes `future`, on the timeline."""
 
         def start() -> Future:
-            self.group.timeline.call_soon(action, self._replica)
+            self._replica.group.timeline.call_soon(action, self._replica)
             return future
 
         return self.drive(start)
@@ -125,7 +129,7 @@ class SimulatedEngine(Engine):
 
         # `node.changes` retries this read until there is a majority. The test cannot bring one back
         # while its own thread is waiting, so it would hang.
-        if name == "changes" and not shard.role.serving and self.owner.is_test_thread():
+        if name == "changes" and not shard.role.serving and self._replica.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
 
         # Only commands can block, so wrap the function in one. It accepts from 1 to UNLIMITED
@@ -141,12 +145,16 @@ class SimulatedEngine(Engine):
 
         # `waits.begin` runs the command on target 0, the main table. If the command blocks, `waits`
         # runs it again whenever the data change.
-        reply = self.owner.run(lambda: waits.begin(command, [name], 0))
+        reply = self._replica.owner.run(lambda: waits.begin(command, [name], 0))
 
         # `parked` registers the function that `leave` calls when the caller no longer wants the
         # answer. `abandon` makes `waits` drop the command.
         reply.parked(reply.abandon)
         return reply
+
+
+class SimulatedRequests(OperatorRequests):
+    """An operator's requests, without downloads."""
 
     def begin_backup(self, *_: object) -> Future:
         """Refuse, because no client could download it."""
@@ -156,6 +164,21 @@ class SimulatedEngine(Engine):
 
     # Downloads of the log and of a backup get the same refusal.
     read_entries = read_backup = begin_backup  # type: ignore[assignment]
+
+
+class SimulatedEngine(Engine):
+    """An engine that is never started, since its replica runs on the cluster's timeline."""
+
+    thread_class = SimulatedThread
+    calls_class = SimulatedCalls
+    requests_class = SimulatedRequests
+
+    def __init__(self, replica: InProcessReplica, program: ProgramCode) -> None:
+        super().__init__(replica.node, replica.settings)
+        self.program = program
+        self.owner = replica.owner
+        self.group = replica.group
+        self.thread.attach(replica)
 
 
 class SimulatedSender(ProgramSender):
@@ -170,13 +193,13 @@ class SimulatedSender(ProgramSender):
         one, it is retried, and the ordinary future that spans its attempts needs `drive`.
         """
         ask = partial(super().ask, words, blocks, level, timeout)
-        engine = cast(SimulatedEngine, self.node.engine)
-        return ask() if timeout is None else engine.drive(ask)
+        calls = cast(SimulatedCalls, self.node.engine.calls)
+        return ask() if timeout is None else calls.drive(ask)
 
     def retry(self, words: list[Any], blocks: bool, timeout: float) -> Future:
         """Send a handler's or a built-in command, whose retries must advance the clock too."""
-        engine = cast(SimulatedEngine, self.node.engine)
-        return engine.drive(partial(super().retry, words, blocks, timeout))
+        calls = cast(SimulatedCalls, self.node.engine.calls)
+        return calls.drive(partial(super().retry, words, blocks, timeout))
 
 
 class UnsyncedDisk(OsDisk):

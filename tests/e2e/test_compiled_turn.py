@@ -26,11 +26,11 @@ nodes = [
 
 def profile(node, function):
     is_done = threading.Event()
-    node.engine.soon(lambda: (sys.setprofile(function), is_done.set()))
+    node.engine.calls.soon(lambda: (sys.setprofile(function), is_done.set()))
     assert is_done.wait(60)
 
 def note(frame, event, _):
-    if event == "call" and frame.f_back.f_code is type(node.engine)._run.__code__:
+    if event == "call" and frame.f_back.f_code is type(node.engine.thread)._run.__code__:
         calls[f"{frame.f_code.co_filename}:{frame.f_code.co_name}"] += 1
 
 for node in nodes:
@@ -44,7 +44,7 @@ for node in nodes:
         for _ in range(int(count)):
             client.execute_command(*words)
         profile(node, None)
-        print(json.dumps([node.engine.role, words[0], calls]))
+        print(json.dumps([node.engine.status.role, words[0], calls]))
 for node in nodes:
     node.shutdown()
 """

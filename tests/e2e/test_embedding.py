@@ -66,7 +66,7 @@ def in_uvloop():
 try:
     {"plain": plain, "uvloop": in_uvloop}.get(how, lambda: asyncio.run(globals()[how]()))()
 finally:
-    say("runs", node.engine.running)
+    say("runs", node.engine.thread.running)
 """
 ENDED = ["runs False"]
 INTERRUPTED = -signal.SIGINT  # as for any Python program that Ctrl-C ends
@@ -153,7 +153,7 @@ def make(tmp_path: Path) -> Iterator[Callable[..., RaftNode]]:
 
     yield new
     for node in made:
-        assert not node.engine.running
+        assert not node.engine.thread.running
     eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("pyraft")])
 
 
@@ -178,7 +178,7 @@ def test_with_starts_a_node_that_answers_and_ends_it(make: Callable[..., RaftNod
         with node as same:
             assert same is node
             assert node.request("incr", "n", strict=True)
-        assert not node.engine.running
+        assert not node.engine.thread.running
     with pytest.raises(Broken), node:
         assert node.request("get", "n") == "2"
         raise Broken
@@ -223,7 +223,7 @@ async def test_a_lifespan_starts_and_stops_the_node(make: Callable[..., RaftNode
             assert state is None  # a mapping would become the application's state
             assert await node.request_async("incr", "n") == 1
             raise Broken
-    assert not node.engine.running
+    assert not node.engine.thread.running
 
 
 @in_loop
@@ -235,7 +235,7 @@ async def test_the_end_comes_also_when_the_body_raises_or_is_cancelled(
     with pytest.raises(Broken):
         async with node:
             raise Broken
-    assert not node.engine.running
+    assert not node.engine.thread.running
 
     entered = asyncio.Event()
 
@@ -251,7 +251,7 @@ async def test_the_end_comes_also_when_the_body_raises_or_is_cancelled(
     running.cancel()  # an impatient caller cancels twice
     with pytest.raises(asyncio.CancelledError):
         await running
-    assert not node.engine.running
+    assert not node.engine.thread.running
 
 
 @pytest.mark.parametrize("turns", [0, 1, 3, 10, 100, 300])

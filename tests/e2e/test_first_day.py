@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._server.process import engine, startup
+from pyraft_fast._server.process import serving_thread, startup
 from pyraft_fast._tools.console import status
 from pyraft_fast.errors import CommandError, ConfigError, StartError
 from pyraft_fast.node import RaftNode
@@ -261,7 +261,7 @@ def test_a_start_without_descriptors_is_refused_and_can_be_repeated(
         raise OSError(errno.EMFILE, "Too many open files")
 
     node = make()
-    monkeypatch.setattr(engine, "new_loop", refuse)
+    monkeypatch.setattr(serving_thread, "new_loop", refuse)
     with pytest.raises(StartError, match=r"node 1 cannot start: .* Too many open files"):
         node.start()
     assert node.join(0)
@@ -401,7 +401,7 @@ def test_a_node_that_is_stopped_as_soon_as_it_starts_is_stopped(
 
     monkeypatch.setattr(startup, "clean_folder", stop_and_clean)
     node.start()
-    assert not node.engine.running
+    assert not node.engine.thread.running
     monkeypatch.undo()
     node.start()
     assert node.request("ping") == "PONG"

@@ -147,7 +147,7 @@ def test_a_program_calls_add_node_and_del_node(tmp_path: Path) -> None:
         assert one.del_node("2") is True
         eventually(lambda: not one.peers)
         assert one.request("set", "key", "alone") is True
-        eventually(lambda: two.engine.role == "removed" or two.shutdown_flag)
+        eventually(lambda: two.engine.status.role == "removed" or two.shutdown_flag)
     finally:
         one.shutdown()
         two.shutdown()

@@ -56,7 +56,7 @@ class TestRelayClient:
         assert relayed.request("rpush", "list", "a", "b") == 2
         assert relayed.request("lrange", "list", 0, -1) == ["a", "b"]
         assert "unknown command" in str(relayed.request("nonsense"))
-        assert not relayed.engine.running
+        assert not relayed.engine.thread.running
 
     def test_errors_keep_their_types(self, relayed: Node) -> None:
         for calls in relayed.sync[Shop], relayed.retrying(WAIT_SECONDS).sync[Shop]:
@@ -171,7 +171,7 @@ def test_writes_happen_once_when_the_owner_ends(
     job, is_offered = node[Shop].take(), node.until(Shop, lambda shop: "pen" in shop.items)
 
     def count() -> None:
-        while not node.engine.running or node.engine.remote is not None:
+        while not node.engine.thread.running or node.engine.calls.remote is not None:
             counts.append(node.sync[Shop].up())
 
     with ThreadPoolExecutor(8) as pool:
@@ -210,7 +210,7 @@ EMPTY = {"items": {}, "jobs": {}}
 
 
 def count_up(node: Node) -> tuple[int, bool]:
-    return node.sync[Shop].up(), node.engine.running
+    return node.sync[Shop].up(), node.engine.thread.running
 
 
 @pytest.mark.long
@@ -237,7 +237,7 @@ def test_the_node_moves_to_newer_code_and_the_old_worker_goes_on(
             assert not change.is_gone
         sibling.kill()
         newer.kill()
-        eventually(lambda: node.engine.running and node.engine.remote is None)
+        eventually(lambda: node.engine.thread.running and node.engine.calls.remote is None)
 
 
 def test_relay_clients_need_no_password_and_others_cannot_use_the_socket(

@@ -100,7 +100,7 @@ def test_a_task_that_does_not_end_holds_nobody_up_for_ever(
 
     with make(tmp_path, deaf) as node:
         assert begun.wait(30)
-    assert not node.engine.running
+    assert not node.engine.thread.running
     eventually(lambda: "deaf should have ended" in caplog.text)
     free.set()
     eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("pyraft")])
@@ -129,7 +129,7 @@ def test_a_thread_that_waits_in_a_command_is_released_when_its_time_is_up(
 
     with Node("1", f"127.0.0.1:{free_port()}", folder=tmp_path, machines=[Outbox]) as node:
         run = node._supervisor._begin(deliver, 1)
-        eventually(node.engine._service.waits.count_parked)
+        eventually(node.engine.thread.service.waits.count_parked)
         node._supervisor._end([run], until=0.0)
         assert "wait for a second at a time" in caplog.text
         node.sync[Outbox].add("for the next leader")

@@ -99,8 +99,8 @@ class Archive:
         try:
             summary = player._play(moment.start, moment.last, RunningDigest(OFF, host.store))
         finally:
-            if player._service is not None:
-                player._service.loop.close()
+            if player.thread.service is not None:
+                player.thread.service.loop.close()
         require(summary["index"] == index, "a restore reaches its entry", index, summary)
         # A handler that this node's program has edited is right to get another outcome. So is one
         # that it lacks, and `restore` then asks for the right program.

@@ -85,7 +85,7 @@ RELEASED: Final[list[Bug]] = [
         (
             "_server.repair.repair:Repair._declare",
             "self._link.propose_control(declaration.words())",
-            "self._host.engine._service.shard.paths.proposer.write_ahead(declaration.words(), "
+            "self._host.engine.thread.service.shard.proposer.write_ahead(declaration.words(), "
             "__import__('pyraft_fast')._commands.state.SYSTEM_TARGET)",
         ),
         seeds=52,

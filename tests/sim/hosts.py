@@ -6,6 +6,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.serving_thread import ServingThread
 from pyraft_fast.node import RaftNode
 from tests.sim.programs import draw
 
@@ -13,18 +14,23 @@ if TYPE_CHECKING:
     from tests.sim.machine import Machine
 
 
-class SimEngine(Engine):
-    """An engine whose serving loop is a simulated process instead of a thread."""
-
-    def attach(self, service: Any) -> None:
-        self._service, self._loop = service, service.loop
-        self._is_started = True
-        self._ended.clear()
-        self.settings.on_change = self._settings_changed
+class SimThread(ServingThread):
+    """A simulated process in place of the serving thread."""
 
     def in_loop(self) -> bool:
-        process = None if self._loop is None else self._loop.process
+        process = None if self.loop is None else self.loop.process
         return process is not None and process.world.current is process
+
+
+class SimEngine(Engine):
+    """An engine whose service the simulator builds and runs."""
+
+    thread_class = SimThread
+
+    def attach(self, service: Any) -> None:
+        self.thread.attach(service)
+        self._is_started = True
+        self.settings.on_change = self._settings_changed
 
 
 class Program(RaftNode):
@@ -44,7 +50,7 @@ class Program(RaftNode):
         machine = self.machine
         is_handler = sys._getframe(1).f_code is draw.__code__  # not SPOP, whose key is compared
         other = is_handler and machine.simulation.diverging.other_random(machine, self.index)
-        return other or self.engine.random
+        return other or self.engine.thread.random
 
     def shutdown(self) -> None:
         self.machine.shut_down()

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random
 from threading import RLock
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from pyraft_fast._commands.gate import Gate
@@ -74,8 +75,8 @@ class SimHost:
 
     @property
     def engine(self) -> Any:
-        """Groups read an engine's `members`, which are those of the applier."""
-        return self.service.shard.log.applier
+        """Groups read an engine's `status.members`, which are those of the applier."""
+        return SimpleNamespace(status=self.service.shard.applier)
 
     @property
     def settings(self) -> Settings:

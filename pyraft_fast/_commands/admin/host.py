@@ -44,13 +44,20 @@ class NodeMachines(Protocol):
 
 
 class LogSource(Protocol):
-    """The `Engine` of `_server.process`."""
+    """The `OperatorRequests` of `_server.process`."""
 
     def read_entries(self, index: int) -> Future: ...
     def read_outcomes(self, first: int, last: int) -> Future: ...
     def survey_answers(self) -> Future: ...
     def start_purge(self, index: int) -> Future: ...
     def purge_status(self) -> Future: ...
+
+
+class AdminEngine(Protocol):
+    """The `Engine` of `_server.process`."""
+
+    @property
+    def requests(self) -> LogSource: ...
 
 
 class AdminHost(Context, Protocol):
@@ -72,7 +79,7 @@ class AdminHost(Context, Protocol):
         """The program's machines."""
 
     @property
-    def engine(self) -> LogSource:
+    def engine(self) -> AdminEngine:
         """Reads and purges the log."""
 
     def info_fields(self) -> dict[str, Any]: ...

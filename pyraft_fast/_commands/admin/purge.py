@@ -23,9 +23,9 @@ COMMANDS: Final = Commands("cluster")
 def do_purge(node: AdminHost, words: Words) -> Future:
     step = option(words[1]), len(words)
     if step == ("ANSWERS", 2):
-        return node.engine.survey_answers()
+        return node.engine.requests.survey_answers()
     if step == ("STATUS", 2):
-        return node.engine.purge_status()
+        return node.engine.requests.purge_status()
     if step == ("START", 3):
-        return node.engine.start_purge(positive(words[2]))
+        return node.engine.requests.start_purge(positive(words[2]))
     raise syntax_error()

@@ -266,13 +266,13 @@ def do_backup(node: AdminHost, words: Words) -> Future:
 def do_entries(node: AdminHost, words: Words) -> object:
     first = positive(words[1])
     if len(words) == 2:
-        return node.engine.read_entries(first)
+        return node.engine.requests.read_entries(first)
     if len(words) != 4 or option(words[2]) != "OUTCOMES":
         raise syntax_error()
     count = positive(words[3])
     if count > EXPORTED_OUTCOMES_MAX:
         raise CommandError(f"ask for at most {EXPORTED_OUTCOMES_MAX} outcomes at a time")
-    return node.engine.read_outcomes(first, first + count - 1)
+    return node.engine.requests.read_outcomes(first, first + count - 1)
 
 
 @COMMANDS.local(

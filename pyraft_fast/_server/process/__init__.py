@@ -40,14 +40,15 @@ fork.
 
 Rules
 -----
-1. Other threads go through `Engine`, which hands their work to the loop and returns futures.
+1. Other threads go through `EngineCalls`, which hands their work to the loop and returns futures.
 2. The serving thread never waits for such a future, since it would wait for itself.
 3. An unexpected exception in our code stops the node, because its state may be half changed.
 4. A failed start, a stop and a forked child all release the ports and the folder's lock.
 
 The modules
 -----------
-    the core              engine, service, system, groups
+    the core              engine, serving_thread, service, system, groups
+    for other threads     engine_calls, engine_status, engine_requests
     before the start      startup, protected_mode, check
     a new cluster's data  restore, restored_machines, first_data
     while it runs         node_status, usage, outage, log_output

@@ -196,16 +196,22 @@ class NodeService:
         self.born_seconds = system.wall_ms() // 1000  # as a Unix time
         self.leader_known_at: float | None = None  # when we last knew a leader
         self.stopped = Future(("stop",))
-        self.is_cluster_stopping = False  # if so, the stop waits for the others' last writes
+        self.is_cluster_stopping = False
         self.writes_last_snapshot = False  # the stop waits for it, however long it takes
         self.ports: Ports | None = None
-        self.worker_port: WorkerPort | None = None
+        self._worker_port: WorkerPort | None = None
         self._stop: ShutdownSequence | None = None
 
-    def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
+    def start(
+        self,
+        listener: socket.socket,
+        others: Sequence[socket.socket] = (),
+        worker_port: WorkerPort | None = None,
+    ) -> None:
         """Start consensus. Clients are served once the data are loaded."""
         self._listener = listener
         self._others = others
+        self._worker_port = worker_port
         loop: Any = self.loop
         loop.set_exception_handler(self._unhandled)
         loop.run_first(self.shard.paths.output.send)  # since any callback may be slow
@@ -263,8 +269,8 @@ class NodeService:
         self.startup_access.begin()
         self._open_ports()
         if self.ports is not None:  # otherwise `_open_ports` has failed the start
-            if self.worker_port is not None:
-                listener, admits = self.worker_port
+            if self._worker_port is not None:
+                listener, admits = self._worker_port
                 connect = partial(
                     WorkerConnection,
                     self.front,
@@ -482,6 +488,10 @@ class NodeService:
         self.sentinel_events.update_members(self.shard.log.applier.members.members)
         self.shard.cluster.events.peers_reported(status.get("peers", []))
         self.sentinel_events.update_status(status.get("peers", []))
+
+    def stop_with_all(self) -> None:
+        """Make `stop` wait for the other nodes' last writes. Any thread may call this."""
+        self.is_cluster_stopping = True
 
     def stop(self, seconds: float) -> None:
         """Shut down within about `seconds`, then set `stopped`. See `shutdown`."""

@@ -1,7 +1,7 @@
 """A node's figures for monitoring beyond INFO: its processes, disk and certificates.
 
 The status page, the metrics and the probes (`_server.web`) run in another thread. They get these
-figures through `Engine.observe`, which calls `gather` in the serving thread.
+figures through `EngineStatus.observe`, which calls `gather` in the serving thread.
 """
 
 from __future__ import annotations

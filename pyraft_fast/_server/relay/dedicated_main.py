@@ -43,7 +43,7 @@ from typing import Final, NoReturn
 
 from pyraft_fast._runtime.platform import is_running
 from pyraft_fast._server.process import forks, importing
-from pyraft_fast._server.process.engine import RemoteEngine
+from pyraft_fast._server.process.engine_calls import RemoteEngine
 from pyraft_fast._server.process.signals import on_signals
 from pyraft_fast._server.relay import family
 from pyraft_fast._server.relay.code_stamp import LoadedFiles
@@ -237,12 +237,12 @@ class DedicatedProcess:
         self._starts[node] = start
 
         # The engine calls `remote` to learn where a command should go, so this sees the first use.
-        node.engine.remote = partial(self._start_for_use, node)
+        node.engine.calls.redirect(partial(self._start_for_use, node))
 
     def _start_for_use(self, node: SharingHost) -> RemoteEngine | None:
         """Start a node that the import uses. Return where its calls go, or None for here."""
         self._start(node)
-        return node.engine.elsewhere()
+        return node.engine.calls.elsewhere()
 
     def _start(self, node: SharingHost) -> None:
         """Run a node's postponed start, unless that has happened already."""
@@ -250,7 +250,7 @@ class DedicatedProcess:
             start = self._starts.pop(node, None)
             if start is None:
                 return
-            node.engine.remote = None
+            node.engine.calls.redirect(None)
             # Only the first start of the requested node gets the lock. Another node of the program,
             # or ours if the import stops and restarts it, starts in the ordinary way.
             if node is not self._node or self._has_begun:
@@ -284,7 +284,7 @@ class DedicatedProcess:
         importing.postpone_start = None
         self._starting = threading.RLock()
         for node in self._starts:
-            node.engine.remote = None
+            node.engine.calls.redirect(None)
         self._starts.clear()
 
         # The start passes the lock to a `SharedNode`, whose own `forked` releases it from then on.

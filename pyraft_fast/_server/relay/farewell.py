@@ -33,16 +33,16 @@ async def prepare_for_exit(
     that have left the node. The server ends only when all of them have exited, so we keep the
     handlers' writes waiting until then. The last one to leave need not be the slowest.
     """
-    engine.hold_handlers(True)
+    engine.requests.hold_handlers(True)
     try:
-        if engine.role == "leader" and len(engine.members.members) > 1:
-            await value_of(engine.step_down())
+        if engine.status.role == "leader" and len(engine.status.members.members) > 1:
+            await value_of(engine.requests.step_down())
         for _ in range(SNAPSHOTS_MAX):
-            await value_of(engine.save_for_next_release())
+            await value_of(engine.requests.save_for_next_release())
         hang_up()
 
         while any(map(is_running, worker_pids)):
             await asyncio.sleep(POLL_SECONDS)
         await asyncio.sleep(HOLD_SECONDS)
     finally:
-        engine.hold_handlers(False)
+        engine.requests.hold_handlers(False)

@@ -235,7 +235,7 @@ class Subscriber:
         # The flush runs as a read at the node's read level. If that is linearizable, it waits for
         # every acknowledged write. Its updates reach the relay loop before `queue` does, so the
         # answer follows them.
-        pending = self._journal.engine.read_here("sync", self._journal.flush)
+        pending = self._journal.engine.calls.read_here("sync", self._journal.flush)
         pending.add_done_callback(lambda done: soon(self._channel.loop, queue, done))
 
     async def _run(self) -> None:
@@ -245,7 +245,9 @@ class Subscriber:
             error = None
             if not self._is_current:
                 try:
-                    await self._journal.engine.read_here("copy", lambda: self._journal.copy(self))
+                    await self._journal.engine.calls.read_here(
+                        "copy", lambda: self._journal.copy(self)
+                    )
                     continue  # `restart` has been called
                 except Exception as refusal:
                     error = refusal  # the waiting `sync` requests fail with it

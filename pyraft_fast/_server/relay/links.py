@@ -21,7 +21,7 @@ from typing import Any, TypeAlias
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._ipc.loop import value_of
-from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.engine_calls import EngineCalls
 from pyraft_fast._server.relay.channel import Channel, frame
 from pyraft_fast._server.relay.mirror import Mirror
 from pyraft_fast.errors import ReplyError, TryAgain
@@ -33,18 +33,18 @@ class LocalLink:
 
     is_leaving = False  # set when this process hands the node over
 
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
+    def __init__(self, calls: EngineCalls) -> None:
+        self._calls = calls
 
     def catch_up(self) -> Future:
         """Return a future that completes when the node serves, and has every acknowledged write."""
-        return self._engine.catch_up_here()
+        return self._calls.catch_up_here()
 
     async def read(
         self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
     ) -> object:
         """Run a function as a read on the node. The node does the waiting, without `on_wait`."""
-        pending = self._engine.read_here(name, function)
+        pending = self._calls.read_here(name, function)
         try:
             return await value_of(pending)
         finally:

@@ -135,13 +135,13 @@ class Owner:
         self._succession.follow(workers)
 
         if self._succession.is_due.is_set():
-            self.engine.reloading = REPLACING
+            self.engine.status.report_reload(REPLACING)
         elif any(worker.change for worker in workers):
-            self.engine.reloading = OVERLAPPING
+            self.engine.status.report_reload(OVERLAPPING)
         elif workers:
-            self.engine.reloading = ""
+            self.engine.status.report_reload("")
         else:
-            self.engine.reloading = NO_WORKERS
+            self.engine.status.report_reload(NO_WORKERS)
 
     def _workers(self) -> list[Worker]:
         return [client.worker for client in self.clients if client.worker and not client.is_done]
@@ -164,10 +164,10 @@ class Owner:
         # worker's startup need not wait for the node. `is_superseded` says that we have met a newer
         # release, and `is_saving` asks a worker that has said goodbye to keep waiting.
         status = {
-            **self.engine.cluster_info(),
-            "role": self.engine.role,
+            **self.engine.status.cluster_info(),
+            "role": self.engine.status.role,
             "level": self.journal.store.level,
-            "is_established": self._is_takeover or self.engine.has_been_ready,
+            "is_established": self._is_takeover or self.engine.calls.has_been_ready,
         }
         if self._succession is not None:
             status["is_superseded"] = self._succession.is_superseded
@@ -311,7 +311,7 @@ class ClientChannel(Channel):
         if self._is_refused and not self._owner.is_leaving:
             self.send(answer_frame(number, TryAgain(REPLACING)))
         else:
-            self._owner.engine.catch_up_here().add_done_callback(answer)
+            self._owner.engine.calls.catch_up_here().add_done_callback(answer)
 
     def on_sync(self, number: int) -> None:
         """Bring the client's mirror up to date. The first request subscribes it to changes."""

@@ -32,7 +32,7 @@ from pyraft_fast._commands.blocking import PendingRead, Wait
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.loop import soon, value_of
-from pyraft_fast._server.process.engine import NOT_RUNNING
+from pyraft_fast._server.process.engine_calls import NOT_RUNNING
 from pyraft_fast._server.relay.links import Link, OwnerLink
 from pyraft_fast._server.relay.mirror import Mirror
 from pyraft_fast.errors import TryAgain, Unavailable
@@ -46,7 +46,7 @@ POLL_SECONDS: Final = 0.01
 
 
 class RemoteNode:
-    """Implements `engine.RemoteEngine`. `connect` opens a connection for calls.
+    """Implements `RemoteEngine`. `connect` opens a connection for calls.
 
     `sender` sends the program's commands over `connections`. They pass only while
     `connections.why_not_ready` is None. Otherwise that is the reason which callers are given.

@@ -16,10 +16,8 @@ takes over, since it has inherited the node in whatever state the fork found it.
 `_node.lifecycle` calls `enter` to start. To stop, it calls `stop_takeover`, then `withdraw` before
 it stops the engine, and `close` afterwards.
 
-We steer the engine through three attributes. `engine.lock` gives it our lock on the folder, and
-`engine.worker_port` the calls socket. If `engine.remote` is set, it returns the object to which the
-engine forwards the program's calls. That is our `RemoteNode`, and `remote.use(link)` says where the
-node is now:
+An owner lends its engine the folder's lock and the calls socket. A client redirects the program's
+calls to our `RemoteNode`, and `remote.use(link)` says where the node is now:
 
     an `OwnerLink`   in another process, at the other end of this control connection
     a `LocalLink`    in this process, after a takeover
@@ -51,7 +49,8 @@ from pyraft_fast._ipc.os_threads import has_greenlets, wait_for_thread
 from pyraft_fast._runtime.platform import is_running, peer_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
-from pyraft_fast._server.process.engine import Engine, RemoteEngine
+from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.engine_calls import RemoteEngine
 from pyraft_fast._server.process.service import WorkerPort
 from pyraft_fast._server.relay import family, rendezvous
 from pyraft_fast._server.relay.channel import frame
@@ -356,10 +355,10 @@ class SharedNode:
 
         # The engine closes its copy of the lock when it stops. We keep ours until the sockets are
         # removed, and the clients have been told whether they may take over.
-        engine.lock = lambda: os.dup(self._lock_fd)
+        engine.borrow_lock(lambda: os.dup(self._lock_fd))
         try:
             for_calls = rendezvous.listen(self._folder, calls_socket_name(node.nid))
-            engine.worker_port = WorkerPort(for_calls, family.is_trusted)
+            engine.accept_workers(WorkerPort(for_calls, family.is_trusted))
             listener = self._listener = rendezvous.listen(self._folder, socket_name(node.nid))
         except OSError as error:
             # Without sockets, a worker can still use the node itself. A dedicated process would be
@@ -431,12 +430,12 @@ class SharedNode:
             rendezvous.remove(self._folder, socket_name(self._node.nid))
         if self._engine.worker_port is not None:
             rendezvous.remove(self._folder, calls_socket_name(self._node.nid))
-            self._engine.worker_port.listener.close()
-            self._engine.worker_port = None
+            self._engine.close_worker_port()
         if self._owner is not None:
             self._run_in_loop(self._owner.close, ended)
         # The feed's listener is our `Journal`, which has passed changes on to the mirrors.
-        self._node.machines.feed.listener = self._engine.lock = None
+        self._node.machines.feed.listener = None
+        self._engine.borrow_lock(None)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
         self._listener, self._owner, self._lock_fd = None, None, -1
@@ -524,7 +523,7 @@ class SharedNode:
             return RemoteNode(node.store, node.machines, self._sender, connect)
 
         remote = self._remote = self._remote or self._run_in_loop(make)
-        self._engine.remote = lambda: remote
+        self._engine.calls.redirect(lambda: remote)
         return remote
 
     def _become_client(self, connection: socket.socket | None) -> RemoteNode:
@@ -648,7 +647,7 @@ class SharedNode:
                     return None
 
         # Reads that were waiting on the mirror go on with our own node.
-        self._local = LocalLink(self._engine)
+        self._local = LocalLink(self._engine.calls)
         self._run_in_loop(remote.use, self._local, self._use_own_engine)
         return None
 
@@ -656,7 +655,7 @@ class SharedNode:
         """Send new calls straight to our own engine, whose node is now ready."""
         # If a handover has begun meanwhile, calls must keep waiting for the next owner.
         if self._local is not None and not self._local.is_leaving:
-            self._engine.remote = None
+            self._engine.calls.redirect(None)
 
     def _disconnect(self) -> None:
         """Leave the owner. A dedicated one hangs up itself, since it may have to save first."""
@@ -683,7 +682,7 @@ class SharedNode:
         """Allow no further takeover, and wait for one that has begun. Abort its loading of data."""
         self._is_ending.set()
         while not self._role_lock.acquire(timeout=PAUSE_SECONDS):
-            if self._engine.is_starting:
+            if self._engine.status.is_starting:
                 self._engine.stop()
         self._role_lock.release()
 
@@ -703,7 +702,7 @@ class SharedNode:
         """Release everything, after the node has stopped. See `Owner.close` for `ended`."""
         self._is_outdated.set(False)
         self._release_ownership(ended)
-        self._engine.remote = None
+        self._engine.calls.redirect(None)
         if self._thread is not None:
             self._thread.stop()
         self._reset()
@@ -720,9 +719,7 @@ class SharedNode:
 
         # Our copies would keep the folder locked and the connections open after the parent's death.
         fds = self._socket_descriptors()
-        if self._engine.worker_port is not None:
-            self._engine.worker_port.listener.close()
-            self._engine.worker_port = None
+        self._engine.close_worker_port()
         forks.release(fds)
         if self._lock_fd >= 0:
             os.close(self._lock_fd)
@@ -734,7 +731,7 @@ class SharedNode:
         self._inherited.append(dict(vars(self)))
         self._reset()
         self._is_child = True
-        self._engine.remote = self._join_as_child
+        self._engine.calls.redirect(self._join_as_child)
 
     def _socket_descriptors(self) -> list[int]:
         """List the open control sockets, and a client's connections for calls."""

@@ -175,7 +175,7 @@ class Agent:
         listing = listing_of(self.replica, state.token)
         listed = state.directory.groups.get(state.number)
         if listed is not None and listed.members != listing.members:
-            raft_cluster = self.replica.host.engine.members.cluster
+            raft_cluster = self.replica.host.engine.status.members.cluster
             update = ListingUpdate(listing.token, listing.members, raft_cluster=raft_cluster)
             self._start("update", partial(self._update_listing, state.number, update))
         for group, report in self._router.topology.reports.items():

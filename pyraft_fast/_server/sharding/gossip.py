@@ -66,7 +66,7 @@ class Gossip:
         report = Report(members, replica.is_current, down, claims, version, self._commands)
         report.script_steps = base_steps(replica.router.store.databases)
         report.voters = [member_id(token, voter) for voter in replica.voters()]
-        membership = replica.host.engine.members
+        membership = replica.host.engine.status.members
         report.raft_cluster = membership.cluster
         report.replaced = replaced_clusters(membership.ancestors, membership.cluster)
         self._receive(state.number, report)

@@ -10,7 +10,7 @@ from threading import RLock
 from typing import Any, Protocol
 
 from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
-from pyraft_fast._commands.admin.host import AdminHost, LogSource, TableOwner
+from pyraft_fast._commands.admin.host import AdminEngine, AdminHost, TableOwner
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.sharding.codec import encode
@@ -32,12 +32,19 @@ class ClusterIds(Protocol):
         """The clusters that it was made from, with its parent last."""
 
 
-class ReplicaEngine(LogSource, Protocol):
-    """The parts of a node's engine that this package uses."""
+class ReplicaStatus(Protocol):
+    """The part of a node's status that this package uses."""
 
     @property
     def members(self) -> ClusterIds:
         """The membership as of the last applied entry."""
+
+
+class ReplicaEngine(AdminEngine, Protocol):
+    """The parts of a node's engine that this package uses."""
+
+    @property
+    def status(self) -> ReplicaStatus: ...
 
 
 class ReplicaHost(AdminHost, Protocol):

@@ -20,7 +20,7 @@ import socket
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib import resources
 from typing import Any, Final, NamedTuple, Protocol
@@ -81,11 +81,7 @@ class WebHost(Protocol):
     """The server's interface to its node."""
 
     @property
-    def running(self) -> bool:
-        """Whether the serving loop is running."""
-
-    @property
-    def hung(self) -> str:
+    def liveness_problem(self) -> str:
         """Why the serving loop will not go on, or ""."""
 
     @property
@@ -105,15 +101,15 @@ class WebHost(Protocol):
     def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the figures."""
 
-    def submit(self, words: Sequence[object]) -> Future:
-        """Run a command with all permissions."""
-
 
 class Web:
     """Serves one node on `listener` from `start` to `stop`."""
 
-    def __init__(self, node: WebHost, listener: socket.socket) -> None:
+    def __init__(
+        self, node: WebHost, submit: Callable[[list[Any]], Future], listener: socket.socket
+    ) -> None:
         self._node = node
+        self._submit = submit  # runs a command with all permissions
         self._listener = listener
         self.is_private = is_loopback(str(listener.getsockname()[0]))  # to this host
         self._loop = asyncio.new_event_loop()
@@ -246,7 +242,7 @@ class Web:
         if (has_tls or not is_local) and self._node.may_view(given.login, ""):
             raise _log_in(request, "Log in as a user who has a password")
         if self._node.may_view(given.login, given.password):
-            verdict = await value_of(self._node.submit(["ACL", "DRYRUN", given.login, *words]))
+            verdict = await value_of(self._submit(["ACL", "DRYRUN", given.login, *words]))
             if not isinstance(verdict, Exception) and verdict == "OK":
                 return
         raise _log_in(request, f"Log in as a user who may call INFO, and {words[0]} for these data")
@@ -256,7 +252,7 @@ class Web:
         return web.Response(body=body, content_type=kind, charset="utf-8")
 
     async def _livez(self, request: web.Request) -> web.Response:
-        return _probe(self._node.hung if self._node.running else "the node has stopped")
+        return _probe(self._node.liveness_problem)
 
     async def _readyz(self, request: web.Request) -> web.Response:
         return _probe(await self._why_not(_why_not_ready) or self._node.reloading)

@@ -23,7 +23,6 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-import threading
 import traceback
 from collections import Counter
 from multiprocessing.connection import Connection
@@ -333,10 +332,8 @@ class Player(Engine):
         service.shard.agreement.versions.chooser.accept_changes()
         service.shard.agreement.versions.refresh()  # reads the program's tables of handlers
         applier = _ReplayApplier(service, running_digest)
-        self._applier = applier
-        service.shard.log.replay_with(applier)
-        # Make this the engine's serving thread, in which handlers expect to run.
-        self._service, self._ident = service, threading.get_ident()
+        self._applier = service.shard.applier = applier
+        self.thread.stand_in(service)  # handlers expect to run in the serving thread
         return applier
 
 

@@ -92,4 +92,4 @@ class InWorker(InMachine):
 
     async def prepare(self, connections):
         node = self.node
-        return node.engine.remote is not None and node.leader not in (None, node.nid)
+        return node.engine.calls.remote is not None and node.leader not in (None, node.nid)

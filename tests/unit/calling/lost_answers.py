@@ -11,7 +11,7 @@ from pyraft_fast.errors import Uncertain
 
 def change_writes(node: Node, change: Callable[[Future], Any]) -> None:
     """Replace the answers to writes, once they have taken effect."""
-    submit = node.engine.submit_here
+    submit = node.engine.calls.submit_here
 
     def changed(words: Any, *options: Any) -> Future:
         answer = submit(words, *options)
@@ -21,7 +21,7 @@ def change_writes(node: Node, change: Callable[[Future], Any]) -> None:
         other.follow(answer, lambda _: change(answer))
         return other
 
-    node.engine.submit_here = changed  # type: ignore[method-assign]
+    node.engine.calls.submit_here = changed  # type: ignore[method-assign]
 
 
 def lose_answers(node: Node, count: int) -> None:

@@ -360,7 +360,7 @@ def waiting_calls(places, way):
         node = places.simulated.node
     elif way.removesuffix("-thread") in ("leader", "retrying"):
         node = places.leader
-    return node.engine._service.waits.count_parked()
+    return node.engine.thread.service.waits.count_parked()
 
 
 async def until(condition):

@@ -48,7 +48,7 @@ def worker(owner):
 
 
 def connections(owner):
-    return len(owner.engine._service.front.workers)
+    return len(owner.engine.thread.service.front.workers)
 
 
 def test_the_callers_own_thread_reads_the_answer(worker, monkeypatch):
@@ -110,11 +110,11 @@ def test_only_the_serving_thread_walks_its_data_for_a_status(owner, worker, monk
     in_loop, statistics = set(), node_status._statistics
 
     def noting(service):
-        in_loop.add(owner.engine.in_loop())
+        in_loop.add(owner.engine.thread.in_loop())
         return statistics(service)
 
     monkeypatch.setattr(node_status, "_statistics", noting)
-    monkeypatch.setattr("pyraft_fast._server.process.engine.INFO_SECONDS_MAX", WAIT_SECONDS)
+    monkeypatch.setattr("pyraft_fast._server.process.engine_status.INFO_SECONDS_MAX", WAIT_SECONDS)
     worker.sync[Counter].up()
     assert not owner.peers
     index = owner.info_fields()["index"]
@@ -130,7 +130,7 @@ def test_reports_to_workers_go_on_after_an_exception(owner, worker, monkeypatch)
         has_failed.set()
         raise RuntimeError
 
-    monkeypatch.setattr(owner.engine, "cluster_info", fail_once)
+    monkeypatch.setattr(owner.engine.status, "cluster_info", fail_once)
     assert has_failed.wait(WAIT_SECONDS)
     index = owner.index
     worker.sync[Counter].up()
@@ -141,7 +141,7 @@ def test_calls_outlive_their_loop_and_its_connection_is_closed(owner, worker):
     async def forget():
         return [worker[Counter].up() for _ in range(3)]
 
-    eventually(lambda: len(worker.engine.elsewhere().connections._by_loop) <= 1)
+    eventually(lambda: len(worker.engine.calls.elsewhere().connections._by_loop) <= 1)
     before = connections(owner)
     answers = asyncio.run(forget())
     eventually(lambda: all(answer.done() for answer in answers))

@@ -85,7 +85,7 @@ def test_a_retried_write_is_timed_under_its_own_name(node, admin):
         client.command("INCR", "visits")
         client[Desk].register("ann", SecretStr("hunter2"))
     statistics = admin.info("commandstats")
-    seconds = dict(_handler_seconds(node.engine.info()))
+    seconds = dict(_handler_seconds(node.engine.status.info()))
     for name in ("incr", "desk.register"):
         assert statistics[f"cmdstat_{name}"]["usec_per_call"] > 0
         assert seconds[name,] > 0

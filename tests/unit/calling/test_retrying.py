@@ -125,7 +125,7 @@ def test_no_disk_is_reported_as_stuck_while_time_passes(cluster: Cluster, caplog
 
 def test_a_command_that_the_owner_of_the_node_lacks_is_tried_again(cluster: Cluster) -> None:
     submit, errors = (
-        cluster.node.engine.submit_here,
+        cluster.node.engine.calls.submit_here,
         [Caller().malformed(None, ["counter.up@1"])],
     )
 
@@ -135,7 +135,7 @@ def test_a_command_that_the_owner_of_the_node_lacks_is_tried_again(cluster: Clus
         (answer := Future(words)).set(errors.pop())
         return answer
 
-    cluster.node.engine.submit_here = refusing
+    cluster.node.engine.calls.submit_here = refusing
     assert cluster.node.retrying().sync[Counter].up() == 1 and not errors
 
 

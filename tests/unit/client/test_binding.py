@@ -38,7 +38,7 @@ class Member:
         self.node, self.proxy = node, proxy
         node.nid = nid
         members = [{"nid": nid, "addr": proxy.addr}]
-        node.info_fields = lambda: {**node.engine.info(), "members": members}
+        node.info_fields = lambda: {**node.engine.status.info(), "members": members}
         self.belong_to(OURS)
 
     def belong_to(self, cluster: int) -> None:
@@ -97,10 +97,10 @@ def test_a_user_with_few_permissions_skips_a_node_that_has_lost_the_users(
 ) -> None:
     for member in members:
         rules = "shop on >word ~* +@connection +incr"
-        member.node.engine.submit(["acl", "setuser", *rules.split()]).get()
+        member.node.engine.calls.submit(["acl", "setuser", *rules.split()]).get()
     with Client(listed(members), user="shop", password="word") as client:
         client.command("INCR", "before")
-        members[0].node.engine.submit(["acl", "deluser", "shop"]).get()
+        members[0].node.engine.calls.submit(["acl", "deluser", "shop"]).get()
         members[0].belong_to(OTHER)
         assert client.command("INCR", "after") == 1
 
@@ -373,7 +373,7 @@ def test_a_cluster_that_gives_up_its_groups_is_still_the_same(group: str) -> Non
 
 
 def test_the_info_of_an_earlier_release_gives_the_same_id(members: list[Member]) -> None:
-    info = members[0].node.engine.submit(["info", "raft", "cluster"]).get()
+    info = members[0].node.engine.calls.submit(["info", "raft", "cluster"]).get()
     with Client(listed(members)) as client:
         client.command("PING")
         assert client._cluster.binding.cluster.recognizes(NodeIdentity.from_info(str(info)))

@@ -46,7 +46,7 @@ class Scene:
         self.proxy = proxy
         self.way = way
         self.made: list[Any] = []
-        info = node.engine.info
+        info = node.engine.status.info
 
         def seen() -> dict[str, Any]:
             return {**info(), "members": [{"nid": "1", "addr": proxy.addr}]}
@@ -248,7 +248,7 @@ def test_a_connected_client_learns_of_new_members(
     client = scene.client(silence=0.5)
     assert client.command("INCR", "n") == 1
     with Proxy(scene.node.engine.port) as moved:
-        info = scene.node.engine.info
+        info = scene.node.engine.status.info
         scene.node.info_fields = lambda: {**info(), "members": [{"nid": "1", "addr": moved.addr}]}
         state = getattr(client, "client", client)._cluster
         eventually(lambda: client.command("GET", "n") and moved.addr in map(str, state.members))

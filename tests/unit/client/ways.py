@@ -92,7 +92,7 @@ def second_worker(owner: Node) -> Iterator[Node]:
     with mock.patch.object(rendezvous, "peer_of", lambda _: (1, os.geteuid())):
         node.start()
     with node:
-        assert not node.engine.running
+        assert not node.engine.thread.running
         yield node
 
 

@@ -229,11 +229,11 @@ def test_healthy_means_that_writes_work(first: Any, second: Any, health: str, sa
 
 def test_a_node_says_why_it_takes_no_writes(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
-        assert node.engine.info()["writes_refused"] == ""
+        assert node.engine.status.info()["writes_refused"] == ""
         client.ask("CLIENT PAUSE 60000 WRITE")
-        assert "clients are paused" in node.engine.info()["writes_refused"]
+        assert "clients are paused" in node.engine.status.info()["writes_refused"]
         client.ask("CLIENT UNPAUSE", "CONFIG SET maxmemory 1")
-        eventually(lambda: "its memory has reached" in node.engine.info()["writes_refused"])
+        eventually(lambda: "its memory has reached" in node.engine.status.info()["writes_refused"])
 
 
 def test_status_tries_each_node_that_it_is_given(capsys: pytest.CaptureFixture[str]) -> None:

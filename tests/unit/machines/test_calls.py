@@ -263,7 +263,7 @@ def test_an_element_is_put_back_if_its_task_is_cancelled_before_it_wakes(node: N
 def test_requests_that_were_given_up_leave_nothing_behind(node: Node) -> None:
     for _ in range(20):
         by_a_timeout(node, node.request_async("blpop", "list", "0"))
-    waits = node.engine._service.waits  # type: ignore[union-attr]
+    waits = node.engine.thread.service.waits  # type: ignore[union-attr]
     eventually(lambda: not waits.waiters)
     eventually(lambda: gc.collect() >= 0 and not waits._paused)
 

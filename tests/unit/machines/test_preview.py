@@ -75,7 +75,7 @@ def site() -> Iterator[Cluster]:
 
 
 def page(site: Cluster, part: str, offset: int = 0, key: str | None = None) -> Any:
-    return site.node.engine.preview("site", part, offset, key).get()
+    return site.node.engine.status.preview("site", part, offset, key).get()
 
 
 def test_a_record_has_a_column_per_field(site: Cluster) -> None:

@@ -359,26 +359,26 @@ class FakeNode:
 
     @property
     def random(self) -> Any:
-        return self.engine.random
+        return self.engine.thread.random
 
     @property
     def data(self) -> dict[str, Any]:
         return self.store.data
 
     def info_fields(self) -> dict[str, Any]:
-        return self.engine.info()
+        return self.engine.status.info()
 
     def reset_stats(self) -> None:
-        self.engine.reset_stats()
+        self.engine.status.reset_stats()
 
     def request_change(self, op: str, nid: str, addr: str) -> Any:
-        return self.engine.change(op, nid, addr)
+        return self.engine.requests.change(op, nid, addr)
 
     def request_snapshot(self) -> Any:
-        return self.engine.checkpoint()
+        return self.engine.requests.checkpoint()
 
     def request_async(self, *words: Any) -> Any:
-        return self.engine.submit(words)
+        return self.engine.calls.submit(words)
 
     def shutdown(self) -> None:
         self.stopping = True
@@ -398,7 +398,7 @@ class FakeNode:
 
     def in_loop(self, action: Callable[[], Any]) -> Any:
         """Run something in the serving loop and wait for it. It may change the data."""
-        loop = self.engine._loop
+        loop = self.engine.thread.loop
         assert loop is not None
 
         async def run() -> Any:
@@ -478,7 +478,7 @@ def running(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterat
 
 def service(node: FakeNode) -> NodeService:
     """The serving loop of a running node."""
-    found = node.engine._service
+    found = node.engine.thread.service
     assert found is not None
     return found
 

@@ -69,7 +69,7 @@ class Scene:
             self._spawn,
             system,
         )
-        self.node.engine._service = self.service
+        self.node.engine.thread.service = self.service
         if rng.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):
                 self.service.shard.agreement.dispatch_table.find(name).noop_score = 48  # type: ignore[union-attr]

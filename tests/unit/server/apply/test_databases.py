@@ -82,7 +82,7 @@ def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
                 assert found == wanted, "\n".join(map(str, before[-60:]))
             ours[0].ask("SELECT 2")
             ours[0].ask("SET last 1")
-        path = node.engine.checkpoint(None).get()
+        path = node.engine.requests.checkpoint(None).get()
         index = log.snapshots[-1][1]
         wanted_state = state(node)
     for name, snapshot in (("b", (path, index)), ("c", ("", 0))):
@@ -213,7 +213,7 @@ def test_long_values_of_other_databases_come_back_from_a_snapshot(tmp_path: Path
     with running(tmp_path / "a", log) as node, node.client() as client:
         client.ask("SELECT 3", "SET text v", "SELECT 0", "SET text other")
         node.in_loop(lambda: node.store.databases.enter(3).put("set", RedisSet(members)))
-        log.snapshot_path = node.engine.checkpoint(None).get()
+        log.snapshot_path = node.engine.requests.checkpoint(None).get()
         log.snapshot_index = log.snapshots[-1][1]
     with running(tmp_path / "b", log) as node, node.client() as client:
         assert client.ask("DBSIZE", "SELECT 3", "DBSIZE", "SCARD set") == [1, "OK", 2, 70_000]
@@ -240,7 +240,7 @@ def test_the_leader_decides_the_number_of_databases(tmp_path: Path) -> None:
             1,
         ]
         assert client.ask("CONFIG GET databases") == ["databases", "20"]
-        log.snapshot_path = node.engine.checkpoint(None).get()
+        log.snapshot_path = node.engine.requests.checkpoint(None).get()
         log.snapshot_index = log.snapshots[-1][1]
         log.role = log.role._replace(role="follower")
     with running(tmp_path / "b", log, databases=1) as node, node.client() as client:

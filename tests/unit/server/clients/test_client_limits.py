@@ -24,7 +24,7 @@ VALUE_BYTES = 24 * MIB  # far more than the kernel buffers
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[FakeNode]:
     with running(tmp_path) as made:
-        made.engine.submit(["SET", "large", "x" * VALUE_BYTES]).get()
+        made.engine.calls.submit(["SET", "large", "x" * VALUE_BYTES]).get()
         yield made
 
 
@@ -57,7 +57,7 @@ def test_unfinished_commands_count_too(node: FakeNode) -> None:
     with node.client() as client:
         assert client.ask("CONFIG SET maxmemory 10gb maxmemory-clients 0%") == "OK"
         client.socket.sendall(b"*2\r\n$3\r\nGET\r\n$9999999\r\n" + bytes(2 * MIB))
-        assert node.engine.submit(["CONFIG", "SET", "maxmemory-clients", "1mb"]).get()
+        assert node.engine.calls.submit(["CONFIG", "SET", "maxmemory-clients", "1mb"]).get()
         with contextlib.suppress(ConnectionError):
             assert client.ended()
     assert service(node).front.stats.evicted == 1

@@ -35,7 +35,7 @@ def test_an_internal_error_in_a_connection_command_ends_the_connection(tmp_path:
     """EXEC may have queued its writes by then, so an error would be untrue, and one reply extra."""
     with running(tmp_path) as node, node.client() as client:
         assert client.ask("MULTI", "SET a 1") == ["OK", "QUEUED"]
-        (connection,) = node.engine._service.front.clients.values()
+        (connection,) = node.engine.thread.service.front.clients.values()
         connection.transaction.commands.append(None)
         client.send("EXEC")
         assert client.ended()
@@ -54,7 +54,7 @@ def test_the_timeout_closes_idle_clients_but_not_blocked_ones(tmp_path: Path) ->
     with running(tmp_path) as node, node.client() as silent, node.client() as waiting:
         assert silent.ask("PING") == "PONG"
         waiting.send("BLPOP queue 0")
-        clients = node.engine._service.front.clients
+        clients = node.engine.thread.service.front.clients
         eventually(lambda: any(client.state.parked for client in clients.values()))
 
         def wait_a_minute() -> None:
@@ -171,7 +171,7 @@ def test_a_client_that_closes_its_side_gets_answers_that_were_on_hold(tmp_path: 
             return True
 
     with running(tmp_path) as node, node.client() as client:
-        front, holder = node.engine._service.front, Holder()
+        front, holder = node.engine.thread.service.front, Holder()
         node.in_loop(lambda: setattr(front.reader, "holder", holder))
         client.send("PING")
         client.socket.shutdown(socket.SHUT_WR)
@@ -192,7 +192,7 @@ def test_too_many_clients_are_told(tmp_path: Path) -> None:
             assert three.reply() == "-ERR max number of clients reached"
             assert three.ended()
         assert one.ask("PING") == "PONG"
-        assert node.engine.info()["connections_rejected"] == 1
+        assert node.engine.status.info()["connections_rejected"] == 1
 
 
 def test_a_client_that_does_not_read_is_paused_then_cut(
@@ -207,12 +207,12 @@ def test_a_client_that_does_not_read_is_paused_then_cut(
         lazy.send(*["GET k"] * 1000)
         for _ in range(100):
             assert client.ask("PING") == "PONG"
-        (held,) = [one for one in node.engine._service.front.clients.values() if one.waiting]
+        (held,) = [one for one in node.engine.thread.service.front.clients.values() if one.waiting]
         assert len(held.out) < 4 * 1024 * 1024
         assert [lazy.reply() for _ in range(1000)] == [big] * 1000
         with contextlib.suppress(OSError):
             lazy.send(*["SET k " + big[:30_000], "GET k"] * 1000)
-        while len(node.engine._service.front.clients) > 1:
+        while len(node.engine.thread.service.front.clients) > 1:
             assert client.ask("PING") == "PONG"
 
 
@@ -229,7 +229,7 @@ def test_a_client_that_goes_leaves_nothing_behind(tmp_path: Path) -> None:
             while not (log.kept and log.reads):
                 node.in_loop(lambda: None)
         client.close()
-        eventually(lambda: len(node.engine._service.front.clients) <= 1)
+        eventually(lambda: len(node.engine.thread.service.front.clients) <= 1)
         log.answer_reads = True
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)
@@ -242,15 +242,15 @@ def test_connections_are_freed(tmp_path: Path) -> None:
     try:
         client = node.client()
         assert client.ask("SET k 1", "GET k", "PING") == ["OK", "1", "PONG"]
-        (held,) = node.engine._service.front.clients.values()
+        (held,) = node.engine.thread.service.front.clients.values()
         gone = weakref.ref(held.input.parser) if hasattr(held.input.parser, "__weakref__") else None
         seen = weakref.ref(held.transport) if hasattr(held.transport, "__weakref__") else gone
         del held
         client.close()
-        while node.engine._service.front.clients:
+        while node.engine.thread.service.front.clients:
             node.in_loop(lambda: None)
         node.in_loop(gc.collect)
         assert seen is None or seen() is None
-        assert not node.engine._service.front.held
+        assert not node.engine.thread.service.front.held
     finally:
         node.engine.stop()

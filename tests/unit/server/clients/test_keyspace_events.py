@@ -120,7 +120,7 @@ def test_the_program_may_choose_the_classes(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client, node.client() as ear:
         ear.ask(KEY_EVENTS)
         change_settings(node.settings, {"notify-keyspace-events": "EA"})
-        node.engine.submit(["get", "a"]).get(5)  # runs after the change
+        node.engine.calls.submit(["get", "a"]).get(5)  # runs after the change
         client.ask("SET a 1")
         assert heard(ear, 1) == ["set a"]
 

@@ -212,7 +212,7 @@ def test_monitors_see_what_others_send(tmp_path: Path) -> None:
 
 
 def monitors(node: FakeNode) -> dict[Any, None]:
-    service: Any = node.engine._service
+    service: Any = node.engine.thread.service
     found: dict[Any, None] = service.front.monitors
     return found
 

@@ -57,7 +57,7 @@ def test_an_export_does_not_merge_names_that_differ_only_in_type(make, name) -> 
 
 def test_importing_a_backup_keeps_records_and_tells_of_renamed_keys(node, tmp_path) -> None:
     path, target = str(tmp_path / "today.backup"), MagicMock()
-    node.engine.checkpoint(path).get(20)
+    node.engine.requests.checkpoint(path).get(20)
     warnings = []
     copy_file(path, target, lambda *_: None, warnings.append)
     assert [call.args[1] for call in target.refuse.call_args_list] == ["7"]

@@ -191,7 +191,7 @@ def test_writes_of_an_extra_worker_invalidate_keys(tmp_path: Path) -> None:
     with running(tmp_path) as node, Cacher(node.engine.port, "HELLO 3") as cacher:
         node.worker_map[2] = MergedWorker(None, BaseWorker(), RedisWorker())
         cacher.ask("CLIENT TRACKING ON", "GET a")
-        assert node.engine.submit(["set", "a", "1"], 2).get(10) is True
+        assert node.engine.calls.submit(["set", "a", "1"], 2).get(10) is True
         assert cacher.take() == [["invalidate", ["a"]]]
 
 

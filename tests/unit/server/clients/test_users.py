@@ -274,7 +274,7 @@ def test_acl_log_records_refusals(node: FakeNode) -> None:
 
 def test_a_program_manages_users_too(node: FakeNode) -> None:
     def ask(*words: str) -> Any:
-        return node.engine.submit(words).get(10)
+        return node.engine.calls.submit(words).get(10)
 
     assert ask("acl", "setuser", "app", "on", ">pw", "+get", "~*") == "OK"
     assert ask("acl", "users") == ["app", "default"]

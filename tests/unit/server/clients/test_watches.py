@@ -163,7 +163,7 @@ def test_watch_gives_the_same_result_after_a_snapshot_or_a_replay(
             client.ask(f"WATCH {key}")
         writer.ask("SADD before b")
         writer.ask("SADD whole a")
-        path = node.engine.checkpoint(None).get()
+        path = node.engine.requests.checkpoint(None).get()
         index = log.snapshots[-1][1]
         writer.ask("SADD after b")
         verdicts = [ended(client, f"of-{at}") for at, client in enumerate(clients[:3])]
@@ -183,7 +183,7 @@ def test_a_snapshot_keeps_a_watch_in_an_empty_database(tmp_path: Path) -> None:
     with running(tmp_path / "a", log) as node, talkers(node.engine.port, 1) as (client,):
         client.ask("SELECT 3")
         client.ask("WATCH k")
-        log.snapshot_path = node.engine.checkpoint(None).get()
+        log.snapshot_path = node.engine.requests.checkpoint(None).get()
         log.snapshot_index = log.snapshots[-1][1]
         assert not ended(client, "k")
 

@@ -31,7 +31,7 @@ def test_reads_and_writes_are_refused_at_once(tmp_path: Path) -> None:
         assert refused == [REFUSED, REFUSED, "PONG", REFUSED]
         for words in (["SET", "key", "v"], ["GET", "key"]):
             with pytest.raises(ClusterDown, match="was removed from the cluster"):
-                node.engine.submit(words).get(10)
+                node.engine.calls.submit(words).get(10)
 
 
 @pytest.mark.parametrize("reads", ["linearizable", "local"])
@@ -122,14 +122,14 @@ def test_a_refusal_is_for_what_waits_and_not_for_later_reads(tmp_path: Path, rea
     with running(tmp_path, with_members(), reads=reads) as node, node.client() as client:
         client.ask("SET key value")
         client.ask("GET key")
-        service = node.engine._service
+        service = node.engine.thread.service
         assert service is not None
 
         def load(is_loading: bool) -> None:
             service.shard.state.is_loading = service.front.gate.loading = is_loading
 
         node.in_loop(lambda: load(True))
-        call = node.in_loop(lambda: node.engine.submit(("get", "key")))
+        call = node.in_loop(lambda: node.engine.calls.submit(("get", "key")))
         leave(node)
         with pytest.raises(ClusterDown, match="was removed from the cluster"):
             call.get(5)

@@ -325,7 +325,7 @@ def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
         for _ in range(4):
             for _ in range(20):
                 client.ask("total")
-            node.engine.checkpoint().get(10)
+            node.engine.requests.checkpoint().get(10)
     read_at_start = [path for path in tmp_path.glob("*.outcomes*") if path.suffix != ".history"]
     kept = sum(path.stat().st_size for path in read_at_start) // RECORD_BYTES
     assert 20 <= kept < 40

@@ -47,14 +47,19 @@ def sends(*lines, answer=-1):
 
 
 def program(node, client):
-    future = node.engine.submit(["set", "key", "1"])
+    future = node.engine.calls.submit(["set", "key", "1"])
     with contextlib.suppress(CommandError):
         future.get(30)
     return future.value
 
 
 def handler(node, client):
-    node.worker.handler["peek"] = [lambda n, _: n.engine.submit(["get", "key"]).value, "r", 0, 0]
+    node.worker.handler["peek"] = [
+        lambda n, _: n.engine.calls.submit(["get", "key"]).value,
+        "r",
+        0,
+        0,
+    ]
     return client.ask("peek")
 
 
@@ -140,7 +145,7 @@ def test_clients_and_the_program_both_wait_out_a_short_load(node):
         client.ask("ping")
         shard.paths.reader.gate.loading, shard.paths.reader.gate.clock = True, lambda: 1.0
         client.send("incr client")
-        future = node.engine.submit(["incr", "program"])
+        future = node.engine.calls.submit(["incr", "program"])
         eventually(lambda: front.held and front.calls.held)
         node.in_loop(shard.cluster.availability.update_loading)
         assert (client.reply(), future.get(30)) == (1, 1)
@@ -150,7 +155,7 @@ def test_clients_and_the_program_are_both_refused_in_a_long_load(node):
     with node.client() as client:
         client.ask("ping")
         service(node).front.gate.loading = True
-        future = node.engine.submit(["incr", "program"])
+        future = node.engine.calls.submit(["incr", "program"])
         assert client.ask("incr client").startswith("-LOADING")
         eventually(future.done)
         assert (future.value.code, node.data) == ("LOADING", {})

@@ -86,7 +86,7 @@ def test_a_no_op_write_names_its_handler_in_an_encoding_error(tmp_path: Path) ->
 
 
 def rows(node: Any) -> Any:
-    return node.engine._service.front.dispatch_table.known
+    return node.engine.thread.service.front.dispatch_table.known
 
 
 def test_a_deferred_reply_names_its_handler_in_an_encoding_error(tmp_path: Path) -> None:

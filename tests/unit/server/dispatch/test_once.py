@@ -256,7 +256,7 @@ def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -
         for number, command in enumerate(["INCR n", "OWN x", "SPOP none", "OWN y"], 1):
             first = writer.write(number, command)
             assert writer.write(number, command) == first
-        path = node.engine.checkpoint(None).get()
+        path = node.engine.requests.checkpoint(None).get()
         index = log.snapshots[-1][1]
         line = writer.once(4, "OWN y")
         wanted = node.in_loop(lambda: state(node))

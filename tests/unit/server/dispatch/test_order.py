@@ -38,10 +38,10 @@ def test_a_random_read_does_not_affect_the_next_write(tmp_path: Path) -> None:
 
 def test_other_threads_have_their_own_random_generator(tmp_path: Path) -> None:
     with running(tmp_path) as node:
-        mine = node.engine.random
-        inside = node.in_loop(lambda: node.engine.random)
+        mine = node.engine.thread.random
+        inside = node.in_loop(lambda: node.engine.thread.random)
         assert mine is not inside
-        assert inside is node.in_loop(lambda: node.engine.random)
+        assert inside is node.in_loop(lambda: node.engine.thread.random)
 
 
 @pytest.mark.long
@@ -294,9 +294,9 @@ def test_connection_commands_do_not_shadow_handlers_in_the_log(tmp_path: Path) -
             1,
         ]
         assert client.ask("select 0", "ping") == ["OK", "PONG"]
-        node.engine.submit(("select", "7")).get(5)
+        node.engine.calls.submit(("select", "7")).get(5)
         assert node.data == {"chosen": "7"}
-        assert node.engine.submit(("ping",)).get(5) == "PONG"
+        assert node.engine.calls.submit(("ping",)).get(5) == "PONG"
 
 
 def test_a_command_inside_a_handler_leaves_its_time_alone(tmp_path: Path) -> None:
@@ -322,9 +322,11 @@ def test_a_callback_of_a_future_may_send_commands(tmp_path: Path) -> None:
         done: list[object] = []
 
         def then(_: Future) -> None:
-            node.engine.submit(("incr", "n")).add_done_callback(lambda f: done.append(f.value))
+            node.engine.calls.submit(("incr", "n")).add_done_callback(
+                lambda f: done.append(f.value)
+            )
 
-        node.engine.submit(("incr", "n")).add_done_callback(then)
+        node.engine.calls.submit(("incr", "n")).add_done_callback(then)
         eventually(lambda: done)
         assert done == [2]
 
@@ -333,7 +335,7 @@ def test_words_of_a_wrong_shape_are_refused(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         for words in ((["no", "name"],), ("get",), ("set", "k"), (), (b"get", "k")):
             with pytest.raises(CommandError):
-                node.engine.submit(words).get(5)
+                node.engine.calls.submit(words).get(5)
         assert node.log.records == []
 
 
@@ -346,7 +348,7 @@ def test_a_callback_that_exits_stops_the_node_in_order(tmp_path: Path) -> None:
         child = node.consensus()
         # From this thread, the future might be done already, and `leave` would then run here.
         service(node).loop.call_soon_threadsafe(
-            lambda: node.engine.submit(("incr", "n")).add_done_callback(leave)
+            lambda: node.engine.calls.submit(("incr", "n")).add_done_callback(leave)
         )
         eventually(lambda: node.failures)
         assert [status for _, status in node.failures] == [1]
@@ -354,7 +356,7 @@ def test_a_callback_that_exits_stops_the_node_in_order(tmp_path: Path) -> None:
         assert child.dead
         assert node.engine.join(0)
         with pytest.raises(TryAgain):
-            node.engine.submit(("incr", "n")).get(5)
+            node.engine.calls.submit(("incr", "n")).get(5)
 
 
 def test_settings_that_cannot_be_used_are_refused() -> None:

@@ -15,7 +15,7 @@ from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import calls
-from pyraft_fast._server.process import engine
+from pyraft_fast._server.process import engine_calls
 from pyraft_fast._server.writes import flow
 from pyraft_fast.errors import ClusterDown, TryAgain
 from tests.unit.server.fake import (
@@ -65,10 +65,10 @@ def test_a_gap_is_closed_by_sending_again_in_order(tmp_path: Path) -> None:
     with running(tmp_path, log) as node:
         futures = []
         for number in range(1, 9):
-            sent = node.in_loop(lambda: node.engine._service.shard.paths.proposer._next_number)
-            futures.append(node.engine.submit(["APPEND", "k", str(number)]))
+            sent = node.in_loop(lambda: node.engine.thread.service.shard.proposer._next_number)
+            futures.append(node.engine.calls.submit(["APPEND", "k", str(number)]))
             while (
-                node.in_loop(lambda: node.engine._service.shard.paths.proposer._next_number) == sent
+                node.in_loop(lambda: node.engine.thread.service.shard.proposer._next_number) == sent
             ):
                 continue
         assert [future.get(5) for future in futures] == list(range(1, 9))
@@ -105,7 +105,7 @@ def test_without_a_leader_commands_wait_then_surely_did_not_happen(tmp_path: Pat
         assert [client.reply(), client.reply()] == ["OK", "2"]
         with impatient(), pytest.raises(ClusterDown):
             node.in_loop(lambda: node.consensus().events.role(NO_LEADER))
-            node.engine.submit(["SET", "k", "3"]).get(5)
+            node.engine.calls.submit(["SET", "k", "3"]).get(5)
 
 
 def test_an_unanswered_write_is_uncertain_and_may_still_happen(tmp_path: Path) -> None:
@@ -128,7 +128,7 @@ def test_a_read_that_nobody_confirms_is_refused_in_time(tmp_path: Path) -> None:
         with impatient():
             assert client.ask("GET k").startswith("-CLUSTERDOWN")
             with pytest.raises(ClusterDown):
-                node.engine.submit(["GET", "k"]).get(5)
+                node.engine.calls.submit(["GET", "k"]).get(5)
         log.answer_reads = True
         assert client.ask("GET k") is None
 
@@ -192,7 +192,9 @@ def test_many_deaths_in_a_row_stop_the_node(tmp_path: Path) -> None:
 
         node.fail = fail  # type: ignore[method-assign]
         while not failed.is_set():
-            node.in_loop(lambda: node.engine._service.shard.link.process and node.consensus().die())
+            node.in_loop(
+                lambda: node.engine.thread.service.shard.link.process and node.consensus().die()
+            )
         ((text, status),) = node.failures
         assert "5 times" in text
         assert status == 1
@@ -211,7 +213,7 @@ def test_entries_of_an_earlier_session_are_applied_and_answer_nobody(tmp_path: P
     log.append(batch.take(), 1, start=0, batch=1)
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("INCR n") == 2
-        sessions: Any = node.engine._service.shard
+        sessions: Any = node.engine.thread.service.shard
         assert sessions.applier.sessions.copy() == {INCARNATION: (1, 1)}
 
 
@@ -226,7 +228,7 @@ def test_back_pressure_stops_reading_and_loses_nothing(
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         writer = threading.Thread(target=client.send, args=["INCR n"] * 20_000)
         writer.start()
-        while not node.engine._service.shard.paths.proposer.flow.is_full:
+        while not node.engine.thread.service.shard.proposer.flow.is_full:
             node.in_loop(lambda: None)
         assert other.ask("PING") == "PONG"
         assert len(log.proposals) == 2
@@ -240,7 +242,7 @@ def test_back_pressure_stops_reading_and_loses_nothing(
 def asked_at_once(node: FakeNode, count: int, *words: str) -> list[Any]:
     """Submit a command `count` times before the loop sees the first. Returns the futures."""
     held = threading.Event()
-    loop = node.engine._loop
+    loop = node.engine.thread.loop
     assert loop is not None
     loop.call_soon_threadsafe(held.wait)
     try:
@@ -273,7 +275,7 @@ def test_in_process_commands_without_an_answer_have_a_bound(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(calls, "CALLS_MAX", 50)
-    monkeypatch.setattr(engine, "CALLS_MAX", 60)
+    monkeypatch.setattr(engine_calls, "CALLS_MAX", 60)
     log = FakeLog()
     log.answer_reads = False
     with running(tmp_path, log) as node:

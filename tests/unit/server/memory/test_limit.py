@@ -67,9 +67,9 @@ def test_a_full_node_refuses_what_may_grow_and_nothing_else(node: FakeNode, usag
             OOM, "1", 1, OOM, "1", 1,
         ]  # fmt: skip
         assert client.ask("BLMOVE l m LEFT LEFT 1", "LPOP l", "BLPOP l 1") == [OOM, "1", ["l", "2"]]
-        assert node.engine.submit(["EVAL", UNLOCK, "1", "lock", "me"]).get() == 1
+        assert node.engine.calls.submit(["EVAL", UNLOCK, "1", "lock", "me"]).get() == 1
         with pytest.raises(OutOfMemory):
-            node.engine.submit(["EVAL", "redis.call('set', KEYS[1], 1)", "1", "k"]).get()
+            node.engine.calls.submit(["EVAL", "redis.call('set', KEYS[1], 1)", "1", "k"]).get()
         once = f"RAFT.ONCE s 1 {10**15}"
         assert client.ask(f"{once} SET k v", "SELECT 3", "SET k v", "SELECT 0") == [
             OOM,
@@ -115,7 +115,7 @@ def test_commands_of_a_program_may_grow_unless_they_say_otherwise(tmp_path: Path
             eventually(lambda: client.ask("FORGET a") == 2)
             assert client.ask("KEEP a") == OOM
         with pytest.raises(OutOfMemory):
-            made.engine.submit(["SET", "a", "1"]).get()
+            made.engine.calls.submit(["SET", "a", "1"]).get()
     finally:
         made.engine.stop()
 
@@ -171,13 +171,13 @@ def test_a_full_cache_warns_only_once_a_write_has_waited_in_vain(
     with node.client() as client:
         client.ask("CONFIG SET maxmemory-policy allkeys-lru", "CONFIG SET maxmemory 20mb")
         eventually(lambda: node.command_gate.is_making_room)
-        assert not warnings and not node.engine.info()["writes_refused"]
+        assert not warnings and not node.engine.status.info()["writes_refused"]
         assert client.ask("SET a 1") == OOM
         eventually(lambda: any("have not made room" in line for line in warnings))
-        eventually(lambda: "its memory has reached" in node.engine.info()["writes_refused"])
+        eventually(lambda: "its memory has reached" in node.engine.status.info()["writes_refused"])
         assert client.ask("CONFIG SET maxmemory 100mb", "SET a 1") == ["OK", "OK"]
         client.ask("CONFIG SET maxmemory 20mb")
-        eventually(lambda: not node.engine.info()["writes_refused"])
+        eventually(lambda: not node.engine.status.info()["writes_refused"])
 
 
 def test_a_limit_below_what_is_used_removes_all_and_then_refuses(

@@ -48,7 +48,7 @@ HANDLERS = {
 
 
 def ask(node: FakeNode, *words: Any) -> Any:
-    return node.engine.submit(words).get(5)
+    return node.engine.calls.submit(words).get(5)
 
 
 @pytest.mark.parametrize("name", ["change", "look", "local", "later", "wrapped"])
@@ -75,7 +75,7 @@ def test_an_answer_is_as_it_was_when_it_was_given(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         node.worker.handler.update(HANDLERS, grow=[grow, "we", 0, 0])
         ask(node, "put", "list", [])
-        futures = node.in_loop(lambda: [node.engine.submit(["grow"]) for _ in range(3)])
+        futures = node.in_loop(lambda: [node.engine.calls.submit(["grow"]) for _ in range(3)])
         assert [future.get(5) for future in futures] == [[0], [0, 1], [0, 1, 2]]
 
 
@@ -85,8 +85,8 @@ def test_words_are_taken_as_they_are_at_the_call(tmp_path: Path) -> None:
         names, command = ["ann"], ["put", "names"]
         command.append(names)  # type: ignore[arg-type]
         held = threading.Event()
-        node.engine._loop.call_soon_threadsafe(held.wait, 5)  # type: ignore[union-attr]
-        future = node.engine.submit(command)
+        node.engine.thread.loop.call_soon_threadsafe(held.wait, 5)  # type: ignore[union-attr]
+        future = node.engine.calls.submit(command)
         names.append("bob")
         command[1] = "others"
         held.set()
@@ -106,7 +106,7 @@ def test_replies_inside_a_handler_are_copies_except_at_level_1(
         if level == 1:
             node.in_loop(lambda: node.log.append_commands(["put", "tags", ["a"]], ["do"]))
             node.in_loop(node.consensus().pump)
-            eventually(lambda: node.engine.applied_index == len(node.log.records))
+            eventually(lambda: node.engine.status.applied_index == len(node.log.records))
         else:
             ask(node, "put", "tags", ["a"])
             ask(node, "do")

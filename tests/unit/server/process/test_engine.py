@@ -16,7 +16,7 @@ import pytest
 from pyraft_fast import common
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._runtime.fork import NICENESS
-from pyraft_fast._server.process import engine
+from pyraft_fast._server.process import engine, engine_calls
 from pyraft_fast._server.snapshots import loader, policy, snapshot
 from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast.errors import StartError, StorageError, TryAgain
@@ -56,10 +56,10 @@ def test_start_and_stop_may_be_repeated(tmp_path: Path) -> None:
     for number in range(3):
         node.engine.start()
         node.engine.start()
-        assert node.engine.submit(["INCR", "n"]).get(5) == number + 1
+        assert node.engine.calls.submit(["INCR", "n"]).get(5) == number + 1
         node.engine.stop()
         node.engine.stop()
-        assert not node.engine.running
+        assert not node.engine.thread.running
         assert node.engine.join(1)
 
 
@@ -67,7 +67,7 @@ def test_callbacks_run_in_order_after_the_change(tmp_path: Path) -> None:
     log = FakeLog()
     node = FakeNode(tmp_path, log)
     states: list[str] = []
-    node.on_leader = lambda: states.append(node.engine.role)  # type: ignore[attr-defined]
+    node.on_leader = lambda: states.append(node.engine.status.role)  # type: ignore[attr-defined]
     node.engine.start()
     eventually(lambda: "on_ready" in node.events)
     assert node.events[0] == "on_start"
@@ -85,12 +85,12 @@ def test_a_leader_shows_as_one_when_it_has_applied_the_log_up_to_its_term(tmp_pa
     log.role = RoleStatus("leader", 1, "1", "127.0.0.1:1", True)
     with running(tmp_path, log) as node, node.client() as client:
         eventually(lambda: "on_ready" in node.events)
-        assert node.engine.role != "leader"
+        assert node.engine.status.role != "leader"
         assert "on_leader" not in node.events
         log.append_commands(["SET", "k", "v"])  # an entry of term 1
         node.in_loop(node.consensus().pump)
         assert client.ask("GET k") == "v"
-        eventually(lambda: node.engine.role == "leader")
+        eventually(lambda: node.engine.status.role == "leader")
         eventually(lambda: "on_leader" in node.events)
 
 
@@ -104,7 +104,7 @@ def test_a_failing_callback_harms_nobody(tmp_path: Path) -> None:
     node.engine.start()
     try:
         eventually(lambda: "on_ready" in node.events)
-        assert node.engine.submit(["SET", "k", "v"]).get(5) is True
+        assert node.engine.calls.submit(["SET", "k", "v"]).get(5) is True
     finally:
         node.engine.stop()
     assert node.events[-1] == "on_shutdown"
@@ -115,11 +115,11 @@ def test_checkpoint_writes_what_is_applied(tmp_path: Path) -> None:
     log.time_ms = int(time.time() * 1000)  # else the key is overdue, and the leader proposes
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k v", "RPUSH list a b", "PEXPIRE k 100000", "SADD s x")
-        path = node.engine.checkpoint().get(20)
+        path = node.engine.requests.checkpoint().get(20)
         meta = read_meta(path)
-        assert meta.index == len(log.records) == node.engine.snapshot_index
+        assert meta.index == len(log.records) == node.engine.status.snapshot_index
         assert meta.cluster == 9
-        assert meta.sessions == node.engine._service.shard.log.applier.sessions.copy()
+        assert meta.sessions == node.engine.thread.service.shard.applier.sessions.copy()
         assert {item.key: item.deadline_ms for item in read_items(path)} == {
             "k": log.time_ms + 100_000,
             "list": None,
@@ -128,7 +128,7 @@ def test_checkpoint_writes_what_is_applied(tmp_path: Path) -> None:
         eventually(lambda: log.snapshots == [(path, meta.index, 1)])
         copy = str(tmp_path / "copy.dat")
         client.ask("SET more 1")
-        assert node.engine.checkpoint(copy).get(20) == copy
+        assert node.engine.requests.checkpoint(copy).get(20) == copy
         assert read_meta(copy).index == meta.index + 1
         assert client.ask("CHECKPOINT") is not None
         eventually(lambda: "on_snapshot" in node.events)
@@ -152,7 +152,7 @@ def test_by_default_a_snapshot_also_waits_for_a_log_that_is_worth_it(
     monkeypatch.setattr(policy, "LOG_BYTES_MIN", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask(*["INCR n"] * 60)
-        writer = node.engine._service.shard.log.saving.writer
+        writer = node.engine.thread.service.shard.saving.writer
         assert not writer.busy and log.snapshots == []
         client.ask(*["SET k " + 40_000 * "x"] * 3)
         eventually(lambda: log.snapshots)
@@ -173,10 +173,10 @@ def test_large_values_are_loaded_in_as_many_slices(tmp_path: Path) -> None:
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         for number in range(5):
-            node.engine.submit(["SET", f"k{number}", 100_000 * "x"]).get(5)
+            node.engine.calls.submit(["SET", f"k{number}", 100_000 * "x"]).get(5)
         client.ask(*[f"SET s{number} x" for number in range(100)])
-        path = node.engine.checkpoint().get(20)
-        applier = node.engine._service.shard.log.applier
+        path = node.engine.requests.checkpoint().get(20)
+        applier = node.engine.thread.service.shard.applier
         steps = node.in_loop(lambda: len(list(applier.load(path))))
         assert steps == 6, "one for each large value, and one for all small ones"
         assert client.ask("STRLEN k4", "GET s99") == [100_000, "x"]
@@ -189,7 +189,7 @@ def test_a_few_large_values_make_a_log_long_enough(
     monkeypatch.setattr(policy, "LOG_BYTES_MAX", 100_000)
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k " + 40_000 * "x")
-        assert not node.engine._service.shard.log.saving.writer.busy and log.snapshots == []
+        assert not node.engine.thread.service.shard.saving.writer.busy and log.snapshots == []
         client.ask(*["SET k " + 40_000 * "x"] * 2)
         eventually(lambda: log.snapshots)
 
@@ -216,12 +216,12 @@ def test_a_snapshot_that_failed_is_due_again(
     try:
         node.in_loop(lambda: node.data.update({"odd one": {1, 2, 3}}))  # no handler may do that
         for _ in range(30):
-            node.engine.submit(["INCR", "n"]).get(5)
-        writer = node.engine._service.shard.log.saving.writer
+            node.engine.calls.submit(["INCR", "n"]).get(5)
+        writer = node.engine.thread.service.shard.saving.writer
         eventually(lambda: writer.failures)
-        node.engine.submit(["DEL", "odd one"]).get(5)
+        node.engine.calls.submit(["DEL", "odd one"]).get(5)
         eventually(lambda: not writer.busy)
-        node.engine.submit(["INCR", "n"]).get(5)  # one command is enough
+        node.engine.calls.submit(["INCR", "n"]).get(5)  # one command is enough
         eventually(lambda: log.snapshots)
     finally:
         node.engine.stop()
@@ -237,7 +237,7 @@ def test_the_writing_process_gives_way(tmp_path: Path, monkeypatch: pytest.Monke
         client.ask("SET k v")
         wanted = f"nice {min(os.nice(0) + NICENESS, 19)}, policy {os.SCHED_BATCH}"
         with pytest.raises(StorageError, match=wanted):
-            node.engine.checkpoint().get(20)
+            node.engine.requests.checkpoint().get(20)
         assert os.sched_getscheduler(0) == os.SCHED_OTHER
 
 
@@ -257,13 +257,13 @@ def test_a_snapshot_that_fails_says_why_and_is_not_the_end(tmp_path: Path) -> No
     node = FakeNode(tmp_path, log)
     node.engine.start()
     try:
-        node.engine.submit(["SET", "k", "v"]).get(5)
+        node.engine.calls.submit(["SET", "k", "v"]).get(5)
         node.in_loop(lambda: node.data.update({"odd one": {1, 2, 3}}))  # no handler may do that
         with pytest.raises(StorageError, match="odd one"):
-            node.engine.checkpoint().get(20)
+            node.engine.requests.checkpoint().get(20)
         assert log.snapshots == []
-        node.engine.submit(["DEL", "odd one"]).get(5)
-        assert read_meta(node.engine.checkpoint().get(20)).keys == 1
+        node.engine.calls.submit(["DEL", "odd one"]).get(5)
+        assert read_meta(node.engine.requests.checkpoint().get(20)).keys == 1
     finally:
         node.engine.stop()
 
@@ -274,7 +274,7 @@ def test_a_snapshot_is_written_when_consensus_lacks_one(tmp_path: Path) -> None:
         client.ask("SET k v")
         node.in_loop(lambda: node.consensus().events.snapshot())
         eventually(lambda: log.snapshots)
-        assert log.snapshots[0][1] == node.engine.applied_index
+        assert log.snapshots[0][1] == node.engine.status.applied_index
 
 
 def test_a_writing_process_that_is_killed_leaves_nothing_behind(
@@ -290,7 +290,7 @@ def test_a_writing_process_that_is_killed_leaves_nothing_behind(
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
         with pytest.raises(StorageError, match="ended with status -9"):
-            node.engine.checkpoint().get(20)
+            node.engine.requests.checkpoint().get(20)
         assert not list(tmp_path.rglob("*.tmp"))
 
 
@@ -347,12 +347,12 @@ def test_a_node_starts_from_its_snapshot_and_the_log_behind_it(tmp_path: Path) -
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k v", "INCR n")
-        log.snapshot_path = node.engine.checkpoint().get(20)
-        log.snapshot_index = node.engine.snapshot_index
+        log.snapshot_path = node.engine.requests.checkpoint().get(20)
+        log.snapshot_index = node.engine.status.snapshot_index
         client.ask("INCR n")
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("GET k", "GET n", "INCR n") == ["v", "2", 3]
-        assert service(node).host.store.version == node.engine.applied_index
+        assert service(node).host.store.version == node.engine.status.applied_index
 
 
 @pytest.mark.parametrize("slice_seconds", [60.0, 0.0])
@@ -364,8 +364,8 @@ def test_an_installed_snapshot_replaces_the_data(
     log = FakeLog()
     with running(tmp_path / "a", log) as node, node.client() as client:
         client.ask(*[f"SET key:{number} {number}" for number in range(3000)])
-        path = node.engine.checkpoint().get(20)
-        index = node.engine.applied_index
+        path = node.engine.requests.checkpoint().get(20)
+        index = node.engine.status.applied_index
     other = FakeLog()
     other.records = []
     other.starts = log.starts
@@ -378,9 +378,9 @@ def test_an_installed_snapshot_replaces_the_data(
             node.consensus().send_wakeup()
 
         node.in_loop(install)
-        eventually(lambda: node.engine.applied_index == index)
+        eventually(lambda: node.engine.status.applied_index == index)
         assert client.ask("GET key:2999", "SET more 1", "DBSIZE") == ["2999", "OK", 3001]
-        assert service(node).host.store.version == node.engine.applied_index == index + 1
+        assert service(node).host.store.version == node.engine.status.applied_index == index + 1
 
 
 def test_keys_expire_through_the_log_on_an_idle_leader(tmp_path: Path) -> None:
@@ -410,7 +410,7 @@ def test_stopping_answers_everybody(tmp_path: Path) -> None:
     with running(tmp_path, log) as node, node.client() as client:
         client.send("SET k 1", "GET k")
         eventually(lambda: log.kept)
-        future = node.engine.submit(["SET", "k", "2"])
+        future = node.engine.calls.submit(["SET", "k", "2"])
         eventually(lambda: len(log.kept) == 2)
         node.engine.stop()
         assert client.reply().startswith("-UNCERTAIN")
@@ -447,14 +447,14 @@ def test_random_numbers_depend_on_the_place_in_the_log_alone(tmp_path: Path) -> 
 def test_in_process_commands_leave_clients_their_turn(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(engine, "CALLS_PER_TURN", 2)
+    monkeypatch.setattr(engine_calls, "CALLS_PER_TURN", 2)
     seen: list[str] = []
     with running(tmp_path) as node:
         node.worker.handler["note"] = [lambda node, words: seen.append(words[1]), "a", 1, 1]
 
         def crowd() -> None:
             for number in range(5):
-                node.engine.submit(["note", str(number)])
+                node.engine.calls.submit(["note", str(number)])
             asyncio.get_running_loop().call_soon(seen.append, "client")
 
         node.in_loop(crowd)

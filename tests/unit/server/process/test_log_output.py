@@ -65,10 +65,10 @@ def test_error_codes_make_no_fields_in_info_and_do_not_break_metrics(tmp_path: P
         node.worker.handler["refuse"] = [refuse, "r", 1, 1]
         for code in ("A\r\nrole:master", "CAF\udcc9"):
             with pytest.raises(RaftException, match="refused"):
-                node.engine.submit(["refuse", code]).get()
-        _, *lines = str(node.engine.submit(["info", "errorstats"]).get()).splitlines()
+                node.engine.calls.submit(["refuse", code]).get()
+        _, *lines = str(node.engine.calls.submit(["info", "errorstats"]).get()).splitlines()
         assert [bool(re.fullmatch(r"errorstat_[^:]*:count=1", one)) for one in lines] == [True] * 2
-        body, _ = expose({**node.engine.observe().get(), "age": 0.0}, "")
+        body, _ = expose({**node.engine.status.observe().get(), "age": 0.0}, "")
         assert body.count(b"\npyraft_errors_total{") == 2
 
 

@@ -37,7 +37,7 @@ def test_commands_in_flight_are_answered_and_later_ones_refused(tmp_path: Path) 
         other.ask("PING")
         client.send("INCR n", "GET n")
         eventually(lambda: len(log.kept) == 1)
-        call = node.engine.submit(["INCR", "n"])
+        call = node.engine.calls.submit(["INCR", "n"])
         eventually(lambda: sum(batch[2] for batch in log.kept) == 2)
         thread = stopping(node)
         client.send("INCR n", "GET n")
@@ -45,7 +45,7 @@ def test_commands_in_flight_are_answered_and_later_ones_refused(tmp_path: Path) 
             REFUSED, "OK", "QUEUED", REFUSED, "PONG",
         ]  # fmt: skip
         with pytest.raises(TryAgain):
-            node.engine.submit(["INCR", "n"]).get(5)
+            node.engine.calls.submit(["INCR", "n"]).get(5)
         assert asked(log) == [], "consensus stays as long as somebody waits"
         node.in_loop(lambda: (log.commit_kept(), node.consensus().pump()))
         assert [client.reply() for _ in range(4)] == [1, "1", REFUSED, REFUSED]
@@ -104,7 +104,7 @@ def test_a_stop_ends_though_nothing_is_answered(
         reader.send("GET k")
         eventually(lambda: log.kept and log.reads)
         node.engine.stop()
-        assert not node.engine.running
+        assert not node.engine.thread.running
         assert writer.reply().startswith("-UNCERTAIN")
         assert reader.reply().startswith("-LOADING")
 

@@ -17,7 +17,7 @@ def gate(node: FakeNode) -> ReadQueue:
 
 
 def info(node: FakeNode) -> dict[str, Any]:
-    found: dict[str, Any] = node.in_loop(node.engine.info)
+    found: dict[str, Any] = node.in_loop(node.engine.status.info)
     return found
 
 

@@ -34,14 +34,14 @@ class Bench:
         eventually(self.is_direct)
 
     def write(self, *words: str) -> None:
-        self.node.engine.submit(words).get(60)
+        self.node.engine.calls.submit(words).get(60)
         self.renew()
 
     def renew(self, time_ms: int = 0) -> None:
         show_lease(self.node, self.clock, len(self.node.log.records), FOR_LONG_MS, time_ms)
 
     def read(self, level: str = "lease") -> Future:
-        return self.node.engine.submit_read(["look"], parse_level(level), False)
+        return self.node.engine.calls.submit_read(["look"], parse_level(level), False)
 
     def is_direct(self, level: str = "lease") -> bool:
         answer = self.read(level)
@@ -113,8 +113,8 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
 
     monkeypatch.setattr(service(bench.node).shard.checks.monitor, "turn", check)
     # As after an entry with an outcome.
-    service(bench.node).shard.checks.monitor.running_digest.needs_monitor = True
-    written = bench.node.engine.submit(["set", "k", "2"])
+    service(bench.node).shard.monitor.running_digest.needs_monitor = True
+    written = bench.node.engine.calls.submit(["set", "k", "2"])
     assert is_checking.wait(60)
     answer = bench.read("local")
     is_early = answer.done()
@@ -125,7 +125,7 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
 def test_a_read_does_not_wait_for_a_slow_handler_in_its_callers_thread(bench: Bench) -> None:
     is_running, may_go_on = threading.Event(), threading.Event()
     bench.body = lambda: is_running.set() or may_go_on.wait(60)
-    bench.node.engine.submit(["look"])
+    bench.node.engine.calls.submit(["look"])
     assert is_running.wait(60)
     answer = bench.read()
     is_early = answer.done()
@@ -136,7 +136,7 @@ def test_a_read_does_not_wait_for_a_slow_handler_in_its_callers_thread(bench: Be
 def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: Bench) -> None:
     may_go_on = threading.Event()
     service(bench.node).loop.call_soon_threadsafe(may_go_on.wait, 60)
-    bench.node.engine.submit(["set", "k", "2"])
+    bench.node.engine.calls.submit(["set", "k", "2"])
     answer = bench.read()
     may_go_on.set()
     assert not isinstance(answer, CompletedFuture)
@@ -188,9 +188,9 @@ def test_the_caller_gets_a_copy(bench: Bench) -> None:
 
 def test_a_read_that_calls_its_node_is_treated_as_a_handler(bench: Bench) -> None:
     engine = bench.node.engine
-    bench.body = lambda: engine.submit(["get", "k"]).get(0)
+    bench.body = lambda: engine.calls.submit(["get", "k"]).get(0)
     assert bench.read().get(60) == "1"
-    bench.body = lambda: engine.submit(["set", "k", "2"]).get(None)
+    bench.body = lambda: engine.calls.submit(["set", "k", "2"]).get(None)
     with pytest.raises(CommandError, match="a handler cannot send 'set'"):
         bench.read().get(60)
 
@@ -254,7 +254,7 @@ def test_a_forked_child_does_not_take_its_new_thread_for_a_reading_one(bench: Be
         values, together = [], threading.Barrier(8)
 
         def ask() -> None:
-            values.append(bench.node.engine.submit(["get", "k"]).value)
+            values.append(bench.node.engine.calls.submit(["get", "k"]).value)
             together.wait(60)
 
         threads = [threading.Thread(target=ask) for _ in range(together.parties)]

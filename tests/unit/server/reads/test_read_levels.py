@@ -124,14 +124,14 @@ def test_info_shows_the_level_of_the_node_and_reads_by_level(tmp_path: Path) -> 
         client.ask("GET k", "GET k", "GET k")
         consistency(client, "max-age 60000")
         client.ask("GET k", "GET k", "GET k", "GET k")
-        node.engine.submit(("get", "k")).get(5)
+        node.engine.calls.submit(("get", "k")).get(5)
         lines = client.ask("INFO raft").split("\r\n")
         for line in (
             "raft_reads:lease", "raft_reads_lease:3", "raft_reads_local:1",
             "raft_reads_linearizable:3", "raft_reads_max_age:4",
         ):  # fmt: skip
             assert line in lines
-        node.in_loop(node.engine.reset_stats)
+        node.in_loop(node.engine.status.reset_stats)
         assert "raft_reads_lease:0" in client.ask("INFO raft").split("\r\n")
 
 
@@ -162,7 +162,7 @@ def test_calls_of_the_process_use_the_level_of_the_node(tmp_path: Path) -> None:
     for level, asked in [("lease", [True]), ("linearizable", [False]), ("local", [])]:
         log = FakeLog()
         with running(tmp_path, log, reads=level) as node:
-            node.engine.submit(("get", "k")).get(5)
+            node.engine.calls.submit(("get", "k")).get(5)
             assert log.by_lease == asked
 
 
@@ -196,7 +196,7 @@ def test_reads_of_a_turn_share_a_round_per_level(tmp_path: Path) -> None:
 
         def many() -> None:
             for _ in range(5):
-                node.engine.submit(("get", "k"))
+                node.engine.calls.submit(("get", "k"))
 
         node.in_loop(many)
         eventually(lambda: info(node)["reads_lease"] == 7)
@@ -381,7 +381,7 @@ def test_fresh_data_is_not_served_while_a_snapshot_is_loaded(tmp_path: Path) -> 
             node.data.clear()
 
         node.in_loop(begin)
-        call = node.in_loop(lambda: node.engine.submit(("get", "k")))
+        call = node.in_loop(lambda: node.engine.calls.submit(("get", "k")))
         assert client.ask("GET k").startswith("-LOADING")
 
         def complete() -> None:

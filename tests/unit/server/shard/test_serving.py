@@ -108,7 +108,7 @@ def test_handler_errors_name_the_handler_and_stop_nothing(tmp_path: Path) -> Non
             assert client.ask("PEEK") == failed.format("peek")
             assert client.ask("REFUSE", "SET k v") == ["-ERR not today", "OK"]
             assert node.info_fields()["handlers_failed"] == 2
-            node.in_loop(node.engine.reset_stats)
+            node.in_loop(node.engine.status.reset_stats)
             assert node.info_fields()["handlers_failed"] == 0
             node.worker.handler["cas"] = [lambda _, words: {"quit_after_send": "bye"}, "we", 0, 9]
             assert client.ask("CAS 1") == "bye"
@@ -139,13 +139,13 @@ def test_a_missing_write_handler_stops_the_node_naming_it(tmp_path: Path) -> Non
 def test_a_program_submits_commands_in_its_own_process(tmp_path: Path) -> None:
     node = FakeNode(tmp_path)
     with pytest.raises(TryAgain):
-        node.engine.submit(["SET", "k", "v"]).get(5)
+        node.engine.calls.submit(["SET", "k", "v"]).get(5)
     results = []
 
     def nested(host: Any, words: Any) -> Any:
-        results.append(host.engine.submit(["GET", "k"]).get(0))
+        results.append(host.engine.calls.submit(["GET", "k"]).get(0))
         try:
-            host.engine.submit(["SET", "k", "nested"]).get(5)
+            host.engine.calls.submit(["SET", "k", "nested"]).get(5)
         except CommandError as error:
             results.append(str(error))
         return True
@@ -153,28 +153,30 @@ def test_a_program_submits_commands_in_its_own_process(tmp_path: Path) -> None:
     node.worker.handler["nested"] = [nested, "we", 0, 0]
     node.engine.start()
     try:
-        assert node.engine.submit(["SET", "k", "v"]).get(5) is True
-        assert node.engine.submit(("GET", "k")).get(5) == "v"
-        assert node.engine.submit(["LPOP", "none", "2"]).get(5) is None  # a nil array to clients
-        assert node.engine.submit(["PUT", "k"]).get is not None
+        assert node.engine.calls.submit(["SET", "k", "v"]).get(5) is True
+        assert node.engine.calls.submit(("GET", "k")).get(5) == "v"
+        assert (
+            node.engine.calls.submit(["LPOP", "none", "2"]).get(5) is None
+        )  # a nil array to clients
+        assert node.engine.calls.submit(["PUT", "k"]).get is not None
         with pytest.raises(CommandError, match="unknown command 'PUT'"):
-            node.engine.submit(["PUT", "k"]).get(5)
+            node.engine.calls.submit(["PUT", "k"]).get(5)
         with pytest.raises(CommandError):
-            node.engine.submit(["SET", "k", object()]).get(5)
-        futures = [node.engine.submit(["INCR", "n"]) for _ in range(1000)]
+            node.engine.calls.submit(["SET", "k", object()]).get(5)
+        futures = [node.engine.calls.submit(["INCR", "n"]) for _ in range(1000)]
         assert [future.get(5) for future in futures] == list(range(1, 1001))
-        assert node.engine.submit(["NESTED"]).get(5) is True
+        assert node.engine.calls.submit(["NESTED"]).get(5) is True
         assert results[0] == "v"
         assert "cannot send 'set'" in results[1]
-        assert node.engine.submit(["INFO"]).get(5).startswith("# Server")
-        assert node.engine.change("add", "2", "127.0.0.1:5020").get(5) is True
+        assert node.engine.calls.submit(["INFO"]).get(5).startswith("# Server")
+        assert node.engine.requests.change("add", "2", "127.0.0.1:5020").get(5) is True
         with pytest.raises(Exception, match="one change at a time"):
-            node.engine.change("refuse", "2", "").get(5)
-        assert isinstance(node.engine.status().get(5), dict)
+            node.engine.requests.change("refuse", "2", "").get(5)
+        assert isinstance(node.engine.requests.status().get(5), dict)
     finally:
         node.engine.stop()
     with pytest.raises(TryAgain):
-        node.engine.submit(["GET", "k"]).get(5)
+        node.engine.calls.submit(["GET", "k"]).get(5)
 
 
 def test_a_slow_admin_command_holds_back_only_its_own_connection(tmp_path: Path) -> None:

@@ -86,7 +86,7 @@ def test_keys_keep_their_order_and_deadlines(tmp_path: Path, may_end: threading.
     with running(tmp_path / "node") as node:
         install(node, path)
         may_end.set()
-        eventually(lambda: node.engine.applied_index == INDEX)
+        eventually(lambda: node.engine.status.applied_index == INDEX)
         assert list(node.data.items()) == [(key, value) for key, _, value, _ in items]
         assert dict(node.store.deadlines) == {key: due for key, *_, deadline in items if deadline}
 
@@ -99,7 +99,7 @@ def test_no_snapshot_is_written_of_half_loaded_data(
         install(node, file, ["SET", "a", "1"], ["SET", "b", "1"], ["SET", "c", "1"])
         assert not service(node).shard.log.saving.writer.busy
         may_end.set()
-        eventually(lambda: node.engine.applied_index == INDEX)
+        eventually(lambda: node.engine.status.applied_index == INDEX)
         assert len(node.data) == 2000
 
 
@@ -109,7 +109,7 @@ def test_a_snapshot_that_is_requested_during_a_load_waits_for_all_the_data(
 ) -> None:
     with running(tmp_path / "node") as node:
         install(node, file, ["SET", "a", "1"])
-        saved = node.engine.checkpoint(None)
+        saved = node.engine.requests.checkpoint(None)
         node.in_loop(may_end.set)  # in the loop, so that the request comes first
         meta = verify_snapshot(saved.get())
         assert (meta.index, meta.keys) == (INDEX, 2000)
@@ -133,7 +133,7 @@ def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
         eventually(lambda: not shard.state.is_loading)
         for _ in range(10):  # turns in which the first load would finish
             node.in_loop(list)
-        assert (node.engine.applied_index, dict(node.data)) == (INDEX + 1, {"only": "v"})
+        assert (node.engine.status.applied_index, dict(node.data)) == (INDEX + 1, {"only": "v"})
 
 
 def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
@@ -172,8 +172,8 @@ def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_i
 
         node.in_loop(come)
         eventually(lambda: node.log.snapshots)
-        eventually(lambda: node.engine.applied_index == INDEX + 3)
-        assert node.in_loop(lambda: service(node).shard.log.applier.commands) == 3
+        eventually(lambda: node.engine.status.applied_index == INDEX + 3)
+        assert node.in_loop(lambda: service(node).shard.applier.commands) == 3
 
 
 @pytest.mark.from_source
@@ -184,7 +184,7 @@ def test_a_node_that_fails_while_it_loads_serves_nothing_when_it_has(
         install(node, file)
         node.in_loop(lambda: node.consensus().events.fatal(3, "the log is damaged"))
         may_end.set()
-        eventually(lambda: node.engine.applied_index == INDEX)
+        eventually(lambda: node.engine.status.applied_index == INDEX)
         assert client.ask("GET key:1").startswith("-LOADING")
         assert node.failures == [("the log is damaged", 3)]
 
@@ -195,21 +195,21 @@ def test_a_load_does_not_hold_up_a_read_for_its_whole_duration(
 ) -> None:
     with running(tmp_path / "node", reads="local") as node:
         install(node, file)
-        held_up = node.engine.submit(["GET", "key:1"])
+        held_up = node.engine.calls.submit(["GET", "key:1"])
         with pytest.raises(Loading):
             held_up.get(5)
-        assert node.engine.applied_index == 0
+        assert node.engine.status.applied_index == 0
         may_end.set()
-        eventually(lambda: node.engine.applied_index == INDEX)
-        assert node.engine.submit(["GET", "key:1"]).get(5) == "v"
+        eventually(lambda: node.engine.status.applied_index == INDEX)
+        assert node.engine.calls.submit(["GET", "key:1"]).get(5) == "v"
 
 
 def test_an_answer_on_hold_is_given_up_when_the_node_stops(tmp_path: Path) -> None:
     log = FakeLog()
     log.append(_entry.packb([9, TWO, [], []]), 0, kind=_entry.KIND_CONFIG)
     with running(tmp_path, log, digests="all") as node:
-        write: Any = node.engine.submit(["SET", "k", "1"])
-        eventually(lambda: node.engine.applied_index == 2)
+        write: Any = node.engine.calls.submit(["SET", "k", "1"])
+        eventually(lambda: node.engine.status.applied_index == 2)
         assert not write.done()  # no peer confirms that it has the same data
     with pytest.raises(Uncertain):
         write.get(0)

@@ -40,7 +40,7 @@ def test_a_snapshot_that_hangs_starts_again(tmp_path, monkeypatch) -> None:
     hang_children(monkeypatch, tmp_path, 2)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
-        path = node.engine.checkpoint().get(20)
+        path = node.engine.requests.checkpoint().get(20)
         assert next(read_items(path)).value == "v"
         assert service(node).saving.writer.forks == 3
         assert not list(tmp_path.glob(f"*{TEMPORARY}"))
@@ -59,8 +59,8 @@ def test_the_caller_is_told_if_every_child_hangs(tmp_path, monkeypatch) -> None:
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
         with pytest.raises(StorageError, match="the writing process hung"):
-            node.engine.checkpoint().get(20)
-        assert node.engine.submit(["GET", "k"]).get(5) == "v"
+            node.engine.requests.checkpoint().get(20)
+        assert node.engine.calls.submit(["GET", "k"]).get(5) == "v"
 
 
 def test_the_copy_from_before_a_migration_never_holds_later_data(tmp_path, monkeypatch) -> None:
@@ -84,7 +84,7 @@ def test_a_busy_child_is_left_alone(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(snapshot, "STALL_SECONDS", 0.05)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
-        node.engine.checkpoint().get(20)
+        node.engine.requests.checkpoint().get(20)
         assert service(node).saving.writer.forks == 1
 
 

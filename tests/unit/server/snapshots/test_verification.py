@@ -47,7 +47,7 @@ def test_clients_are_served_while_a_snapshot_does_not_count_yet(tmp_path, monkey
     check, log = HeldCheck(monkeypatch), FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k v")
-        saved = node.engine.checkpoint()
+        saved = node.engine.requests.checkpoint()
         check.threads.get(timeout=20)
         assert client.ask("SET k w") == "OK"
         assert service(node).saving.writer.busy
@@ -62,7 +62,7 @@ def test_a_node_that_stops_abandons_the_check(tmp_path, monkeypatch) -> None:
     check = HeldCheck(monkeypatch)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
-        saved = node.engine.checkpoint()
+        saved = node.engine.requests.checkpoint()
         thread = check.threads.get(timeout=20)
     check.go.set()
     thread.join()
@@ -78,7 +78,7 @@ def test_a_node_that_can_start_no_thread_still_saves(tmp_path, monkeypatch) -> N
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
         monkeypatch.setattr(os_threads, "start_thread", refuse)
-        assert verify_snapshot(node.engine.checkpoint().get(20)).keys == 1
+        assert verify_snapshot(node.engine.requests.checkpoint().get(20)).keys == 1
 
 
 def test_a_damaged_snapshot_of_a_tool_replaces_nothing(tmp_path: Path) -> None:

@@ -188,13 +188,15 @@ def test_writes_that_set_no_alarm_leave_that_of_the_program_alone(node, alarm):
 def test_a_node_that_cannot_interrupt_a_write_says_that_it_hangs(node):
     with node.client() as client:
         client.send("photos.add a block")
-        eventually(lambda: node.engine.hung)
-        assert re.match(rf"photos.add .* interrupted, at {__file__}:\d+; restart", node.engine.hung)
+        eventually(lambda: node.engine.status.hung)
+        assert re.match(
+            rf"photos.add .* interrupted, at {__file__}:\d+; restart", node.engine.status.hung
+        )
         assert read_mark(CallMark(map_mark(f"{node.settings.folder}/raft_1.call", False)))[
             1
         ].command
         ANSWER.set()
-        assert "was interrupted" in client.reply() and not node.engine.hung
+        assert "was interrupted" in client.reply() and not node.engine.status.hung
         assert client.ask("photos.show") == []
 
 

@@ -49,7 +49,7 @@ class FakeMailbox:
             PROPOSE(consensus, *batch)
 
     def submit(self, *words: Any) -> Future:
-        return self.node.engine.submit(words)
+        return self.node.engine.calls.submit(words)
 
     def delegate(self) -> None:
         """Write until the proposer is delegated. The node's own first writes may get in between."""

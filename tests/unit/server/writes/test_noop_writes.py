@@ -64,7 +64,7 @@ def test_a_no_op_write_is_answered_after_a_read_round(tmp_path: Path, level: str
             assert len(log.reads) == rounds + 1, command
             assert not log.by_lease[-1]
         look_again(node)
-        found = node.engine.submit(["SADD", "s", "a"]).get(10)
+        found = node.engine.calls.submit(["SADD", "s", "a"]).get(10)
         assert (found, len(log.records)) == (0, entries)
 
 
@@ -118,7 +118,7 @@ def test_words_that_the_log_refuses_are_refused(tmp_path: Path, word: object) ->
         for words in (["SADD", "s", word], ["SREM", "s", word], ["DEL", word]):
             look_again(node)
             with pytest.raises(RaftException):
-                node.engine.submit(words).get(10)
+                node.engine.calls.submit(words).get(10)
         assert list(node.data["s"]) == ["a"]
 
 

@@ -1,0 +1,212 @@
+"""What any thread may know of a node: before its start, while it runs, or in another process."""
+
+from __future__ import annotations
+
+import ssl
+import threading
+from functools import partial
+from typing import Any, Final, Protocol, cast
+
+from pyraft_fast._commands.upgrades import MachineVersions
+from pyraft_fast._ipc.os_threads import wait_for_event
+from pyraft_fast._server.cluster.roles import NO_ROLE
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.members import NOBODY, Members
+from pyraft_fast._server.process import node_status, usage
+from pyraft_fast._server.process.engine_calls import EngineCalls
+from pyraft_fast._server.process.serving_thread import ServingThread
+from pyraft_fast.errors import TryAgain
+from pyraft_fast.future import Future
+
+INFO_SECONDS_MAX: Final = 1.0  # that another thread waits for the loop to gather INFO
+
+
+class ProgramMachines(Protocol):
+    """The part of `node.machines` that is used here. The server may not import its class."""
+
+    @property
+    def versions(self) -> MachineVersions: ...
+    def preview(self, name: str, part: str, offset: int, key: str | None) -> object: ...
+
+
+class MachineHost(Protocol):
+    """A host that has machines, as every `RaftNode` does."""
+
+    machines: ProgramMachines
+
+
+class EngineStatus:
+    """Answers from the node that gets our calls, and never waits long for its serving thread."""
+
+    def __init__(self, host: Host, thread: ServingThread, calls: EngineCalls) -> None:
+        self._host = host
+        self._thread = thread
+        self._calls = calls
+        self.reloading = ""  # see `report_reload`
+
+    def report_reload(self, reason: str) -> None:
+        """Fail the readiness probe with `reason` while the web server reloads; "" ends that."""
+        self.reloading = reason
+
+    @property
+    def liveness_problem(self) -> str:
+        """Why the liveness probe fails, or ""."""
+        return self.hung if self._thread.running else "the node has stopped"
+
+    def _reported(self) -> dict[str, Any] | None:
+        """The node's INFO fields, if it is in another process."""
+        # A node that runs here reports its own state, even while `remote` holds calls back. In a
+        # forked child, `running` is merely inherited, so test `loop` too.
+        remote = (
+            None
+            if self._thread.loop is not None and self._thread.running
+            else self._calls.elsewhere()
+        )
+        return None if remote is None else remote.status
+
+    @property
+    def role(self) -> str:
+        """leader, follower, candidate, learner, joining or removed."""
+        if (info := self._reported()) is not None:
+            return str(info.get("role", NO_ROLE.role))
+        service = self._thread.service
+        return service.shard.role.role if service is not None else NO_ROLE.role
+
+    @property
+    def leader(self) -> str:
+        """The leader's id, or "" if none is known."""
+        if (info := self._reported()) is not None:
+            return str(info.get("leader_nid", ""))
+        service = self._thread.service
+        return service.shard.role.leader_nid if service is not None else ""
+
+    @property
+    def term(self) -> int:
+        """The current term, as consensus last said."""
+        if (info := self._reported()) is not None:
+            return int(info.get("term", 0))
+        service = self._thread.service
+        return service.shard.role.term if service is not None else 0
+
+    @property
+    def applied_index(self) -> int:
+        """Index of the last applied log entry."""
+        if (info := self._reported()) is not None:
+            return int(info.get("index", 0))
+        service = self._thread.service
+        return service.shard.applier.index if service is not None else 0
+
+    @property
+    def snapshot_index(self) -> int:
+        """Index of the newest snapshot (0: none)."""
+        if (info := self._reported()) is not None:
+            return int(info.get("snapshot_index", 0))
+        service = self._thread.service
+        return service.saving.index if service is not None else 0
+
+    @property
+    def members(self) -> Members:
+        """The membership as of the last entry applied in this process, even if `remote` is set."""
+        service = self._thread.service
+        return service.shard.applier.members if service is not None else NOBODY
+
+    def cluster(self) -> int:
+        """The id of the cluster whose changes `node.changes` reports, or 0 if not known yet."""
+        remote = self._calls.elsewhere()
+        return self.members.cluster if remote is None else remote.cluster()
+
+    @property
+    def started_ms(self) -> int:
+        """The time of this start, in epoch milliseconds."""
+        service = self._thread.service
+        return service.shard.started_ms if service is not None else 0
+
+    @property
+    def hung(self) -> str:
+        """Describe the write in which the serving thread is stuck, or return ""."""
+        return (
+            ""
+            if self._thread.service is None
+            else self._thread.service.shard.watchdog.write_watch.hung
+        )
+
+    def info(self) -> dict[str, Any]:
+        """The fields for INFO; see `_commands.admin.info`."""
+        if (reported := self._reported()) is not None:
+            return {**node_status.gather(self._host, self._thread.settings, None), **reported}
+        return node_status.gather(self._host, self._thread.settings, self._thread.service)
+
+    def fetch_info(self) -> dict[str, Any]:
+        """`info` for any thread. The serving loop gathers it, since that walks the loop's data."""
+        if not self._thread.ident or self._thread.in_loop() or self._thread.in_direct_read():
+            return self.info()
+        fields: dict[str, Any] = {}
+        is_gathered = threading.Event()
+
+        def gather() -> None:
+            fields.update(self.info())
+            is_gathered.set()
+
+        self._calls.soon(gather)
+        if wait_for_event(is_gathered, INFO_SECONDS_MAX):
+            return fields
+        return self.info()  # the loop is stuck in a command, or waits for the caller's `data_lock`
+
+    def cluster_info(self) -> dict[str, Any]:
+        """The few fields of `info` that say who leads, and who the members are."""
+        if (reported := self._reported()) is not None:
+            return reported
+        return node_status.gather_cluster(self._thread.service)
+
+    def observe(self) -> Future:
+        """Gather the figures for monitoring, on the serving loop."""
+        future = Future(("observe",))
+        gather = partial(usage.gather, self._host, self._thread.settings)
+        return self._calls.in_loop_soon(future, lambda service: future.set(gather(service)))
+
+    def preview(self, machine: str, part: str, offset: int, key: str | None) -> Future:
+        """Read some of a machine's state; see `machines._preview`."""
+        host = cast(MachineHost, self._host)
+        return self._calls.read_here(
+            "state", partial(host.machines.preview, machine, part, offset, key)
+        )
+
+    def may_view(self, name: str, password: str) -> bool:
+        """Whether this user may see the node's status."""
+        return self.knows_users and self._host.store.databases.users.may_view(name, password)
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether `start` is waiting for the node to load its data."""
+        service = self._thread.service
+        return service is not None and not service.state.started.done()
+
+    @property
+    def knows_users(self) -> bool:
+        """Whether the node knows enough of the users to say who may see its status.
+
+        Users are replicated, so a node that is behind may still have a revoked password. Until it
+        has caught up, we go by its saved copy of the users, if that is good enough for INFO.
+        """
+        service = self._thread.service
+        if service is None or not service.state.started.done():
+            return False
+        return service.availability.is_current or (
+            service.startup_access.has_copy and service.startup_access.allows(["info"])
+        )
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """The context for a new TLS client, or None without `--tls-port`. Raises TryAgain."""
+        if not self._thread.settings.tls_port:
+            return None
+        ports = None if self._thread.service is None else self._thread.service.ports
+        if ports is None:
+            raise TryAgain("the node is not running in this process, so it has no certificate")
+        return ports.tls_context()
+
+    def reset_stats(self) -> None:
+        """Zero the counters."""
+        if self._thread.service is not None:
+            self._thread.service.front.stats.reset()
+            self._thread.service.shard.reset_stats()
+            self._host.store.changes.evicted = self._host.store.databases.expired_keys = 0
