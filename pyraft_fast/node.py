@@ -46,6 +46,7 @@ from pyraft_fast._commands.targets import worker_of
 from pyraft_fast._config.address import address_of, parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._node.context_manager import NodeContextManager
+from pyraft_fast._node.optional_parts import with_optional_parts
 from pyraft_fast._node.peer import Peer
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.protected_mode import refuse_stranger
@@ -95,15 +96,6 @@ def _arguments_of(
     return give
 
 
-def _add_zookeeper(settings: Settings, port: int) -> None:
-    """Add the parts of the ZooKeeper program. Other nodes do not load them."""
-    from pyraft_fast._server.zookeeper.server import Server, Tree
-
-    # Existing logs and snapshots of this program have the lock of leader tasks.
-    settings.machines = [*settings.machines, Tree, TaskLock]
-    settings.services = [*settings.services, Server(port)]
-
-
 class RaftNode(NodeContextManager):
     """One member of a replicated state machine.
 
@@ -115,16 +107,7 @@ class RaftNode(NodeContextManager):
 
     @_arguments_of(Settings)
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        settings = self.settings = Settings(*args, **kwargs)
-        if settings.group_count > 1 and settings.group_number is None:
-            raise ConfigError(
-                "--groups starts a program for each group only from its own command line; this "
-                "node belongs to one group, so name it with --group"
-            )
-        if settings.group_number:  # all groups run the same program, and these stay in group 0
-            settings.machines = settings.leader_tasks = ()
-        if settings.zookeeper_port:
-            _add_zookeeper(settings, settings.zookeeper_port)
+        settings = self.settings = with_optional_parts(Settings(*args, **kwargs))
         self.nid = settings.nid
         self.addr = settings.addr
         self.ip, self.port = parse_address(settings.addr)
@@ -132,6 +115,7 @@ class RaftNode(NodeContextManager):
         self.overwrite_peer = settings.overwrite_peer
         self.args: Any = None
         super().__init__()
+
         self.data_lock = threading.RLock()
         self.worker: Worker = settings.worker
         if self.worker is None:
@@ -139,6 +123,7 @@ class RaftNode(NodeContextManager):
         self.worker_map: dict[int, Worker] = {0: self.worker}
         self.worker.handler.update(table_of(settings.handlers))
         self.worker.init_node(self)
+
         self.machines = Machines(
             self,
             in_direct_read=lambda: self.engine.thread.in_direct_read(),
@@ -150,6 +135,7 @@ class RaftNode(NodeContextManager):
         self.machines.add(*settings.machines)
         self._feed = self.machines.feed
         self._sender = ProgramSender(self)
+
         self._supervisor = TaskSupervisor(
             self, self.engine.calls.submit, settings.leader_tasks, self._is_in_later_group
         )

@@ -7,6 +7,9 @@ program ends, the node should shut down cleanly, and a failure should show in th
 
     lifecycle         `start`, `shutdown`, `join` and `run`
     context_manager   `with node`, `async with node`, and a web application's lifespan
+    command_line      a node's flags, which `raft.py` offers
+    log_format        the log lines of a node that has a command line
+    optional_parts    what groups and ZooKeeper change in a node's settings
     deferred          a node that reads its flags only when it starts
     never_started     a reminder for a program that forgets to start its node
     peer              the description of another member

@@ -49,10 +49,12 @@ LAYERS: dict[str, set[str]] = {
     "_node": {"_calling", "_commands", "_config", "_ipc", "machines", "worker"}
     | {"_server", "_server.relay", "_server.tasks", "_server.web"},
     "node": {"_calling", "_commands", "_config", "_node", "log", "machines", "worker"}
-    | {"_server", "_server.tasks", "_server.zookeeper"},
+    | {"_node.optional_parts", "_server", "_server.tasks"},
+    "_node.optional_parts": {"_config", "_server.tasks", "_server.zookeeper"},
+    "_node.command_line": {"_commands", "_config", "_config.files", "_node", "_server.sharding"},
     "_node.deferred": {"node"},
-    "raft": {"_commands", "_config", "_config.files", "_node.deferred", "_storage", "common"}
-    | {"_node", "_server", "_server.sharding", "machines", "node", "protocol"},
+    "raft": {"_commands", "_config", "_node.command_line", "_node.deferred", "_storage", "common"}
+    | {"_node", "machines", "node", "protocol"},
     "log": {"_storage"},
     "resp": {"protocol"},
     "storage": {"_storage"},

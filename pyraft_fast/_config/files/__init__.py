@@ -7,7 +7,7 @@ People who move from Redis bring their redis.conf, in which each line is a *dire
     redis_only.py   lists the directives that we lack, and says which are safe to ignore
     identity.py     finds the id of the node whose data are in a folder
 
-`pyraft_fast.raft` calls these once, before the node starts. They guard against two accidents: a
+The command line calls these once, before the node starts. They guard against two accidents: a
 node that is less protected than its file asks for, and a node that starts empty while its data lie
 nearby. Each leads to a ConfigError or a warning.
 

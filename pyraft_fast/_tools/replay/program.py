@@ -222,9 +222,9 @@ def _run_program(words: list[str], identity: list[str]) -> list[object]:
     sys.path.insert(0, folder)
 
     # A program takes its node's flags from the command line, or from an environment variable.
-    # `raft._flags_in` reads that variable, so we replace it to give our flags either way.
+    # `raft.flags_in` reads that variable, so we replace it to give our flags either way.
     sys.argv = [name, *identity, *own_flags]
-    vars(raft)["_flags_in"] = lambda variable: identity
+    vars(raft)["flags_in"] = lambda variable: identity
     for variable in given_in(os.environ):  # with PYRAFT_FAST_GROUPS, it would start real nodes
         del os.environ[variable]
 

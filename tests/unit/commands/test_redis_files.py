@@ -17,7 +17,7 @@ from tests.unit.server.fake import running
 def test_saving_is_refused_until_the_file_of_redis_is_moved(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, directive: str
 ) -> None:
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
     (file := tmp_path / "redis.conf").write_text(f"bind 127.0.0.1\n{directive} shop")
     (stale := tmp_path / "shop").touch()
     configured = raft.make_default_node(argv=["--config", str(file), "--dir", str(tmp_path)])

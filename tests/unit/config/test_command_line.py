@@ -121,7 +121,7 @@ def test_a_bare_command_takes_port_5010_and_tells_of_the_next_port(
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(RaftNode, "run", run)
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
     for name in ("freeze", "set_threshold"):
         monkeypatch.setattr(cli.gc, name, lambda *_: None)
     text = said("", capsys)[1]
@@ -132,7 +132,7 @@ def test_a_program_without_flags_has_the_address_of_the_command(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
     assert raft.make_default_node(argv=[]).settings.addr == "127.0.0.1:5010"
 
 
@@ -149,7 +149,7 @@ def test_a_check_does_not_call_a_closed_port_open(
 def test_listed_nodes_on_neighbouring_ports_are_warned_of(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
     raft.make_default_node(argv=["-a", "127.0.0.1:5010", "-e", "127.0.0.2:5011"])
     assert not caplog.text
     raft.make_default_node(argv=["-a", "127.0.0.1:5010", "-e", "127.0.0.1:5011"])
@@ -527,7 +527,7 @@ def test_a_flag_that_overrides_the_files_password_keeps_the_peer_port_closed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flag: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
     Path("other").write_text("other")
     Path("redis.conf").write_text("protected-mode no\nrequirepass sesame\n")
     settings = raft.make_default_node(argv=["--config", "redis.conf", flag, "other"]).settings

@@ -30,7 +30,7 @@ HASH = hashlib.sha256(b"sesame").hexdigest()
 def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Load:
     """Return the settings that a file and some flags give. No node is started."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
 
     def read(text: str | bytes, *flags: str, parser: Any = None) -> Settings:
         Path("node.conf").write_bytes(text.encode() if isinstance(text, str) else text)

@@ -22,7 +22,7 @@ Load = Callable[..., Settings]
 def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Load:
     """Return the settings that some flags and variables give. The names lack their prefix."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
 
     def read(*flags: str, **variables: str) -> Settings:
         with monkeypatch.context() as patch:

@@ -20,7 +20,7 @@ OLD, NEW = "127.0.0.1:5010", "127.0.0.1:5020"
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    monkeypatch.setattr("pyraft_fast._node.command_line.configure_logging", lambda *_: None)
 
 
 def nid_of(flags: str) -> str:
