@@ -175,7 +175,7 @@ class Gate:
         self.is_eviction_late = False  # a write has waited for that in vain
         self.paused_until = 0.0  # by CLIENT PAUSE
         self.pauses_all = False  # CLIENT PAUSE holds reads as well as writes
-        self.holds_handlers = False  # their writes wait, whoever sends them; see `relay.farewell`
+        self.holds_handlers = False
 
     def close(self, error: RaftException) -> None:
         """Refuse the commands that need the cluster with this error, until `reopen`."""
@@ -184,6 +184,10 @@ class Gate:
     def reopen(self) -> None:
         """Undo `close`."""
         self.closed = None
+
+    def hold_handlers(self, holds: bool) -> None:
+        """Make the writes of the program's handlers wait, whoever sends them, or let them pass."""
+        self.holds_handlers = holds
 
     def admit(self, caller: Caller, command: Signature | None, words: Any) -> Verdict:
         """Return None if the command may run now, WAIT, or the error that refuses it.

@@ -42,7 +42,7 @@ class OperatorRequests:
         """
 
         def hold(service: NodeService) -> None:
-            service.front.gate.holds_handlers = holds
+            service.front.gate.hold_handlers(holds)
 
         self._calls.in_loop_soon(Future(("hold",)), hold)
 
