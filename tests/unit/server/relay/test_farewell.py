@@ -11,11 +11,11 @@ def test_handlers_are_held_until_the_slowest_worker_has_exited(monkeypatch):
     clock, holds, exits_at = SimpleNamespace(now=0.0), {}, {11: 1.0, 12: 600.0, 13: 2.0}
     saved = Future(("snapshot",))
     saved.set(True)
-    engine = SimpleNamespace(
-        role="follower",
+    requests = SimpleNamespace(
         hold_handlers=lambda is_held: holds.update({is_held: clock.now}),
         save_for_next_release=lambda: saved,
     )
+    engine = SimpleNamespace(status=SimpleNamespace(role="follower"), requests=requests)
 
     async def sleep(seconds):
         clock.now += seconds
