@@ -10,25 +10,8 @@ it that it ends cleanly. Raft itself runs in a child process, called *consensus*
     RaftNode ─► Engine ────┼─► NodeService ─┬─ front: the clients          │
                            │                └─ shard: applies the log ◄────┼─► consensus
 
-The code calls the `RaftNode` its `host`. A *handler* implements a command, and a *machine* is a
-class of the program whose fields are replicated. The *gate* decides whether a command may run. A
-node is *serving* while it has a leader to work with, and *current* once it has caught up with the
-log. pyraft is the library whose programs and files we accept.
-
-More terms:
-
-- A *worker* is either a table of handlers (`worker_map`; additional ones have their own ports), or
-  one of the processes of a web server, which share a node (`_server.relay`).
-- A command is a list of *words*. Its *target* is a number that selects the handler table and the
-  database. 0 is the main table, and SYSTEM_TARGET marks commands that nodes write themselves.
-- In the shard, the *proposer* sends writes to consensus, the *applier* runs committed entries, and
-  the *read queue* holds reads until the data are fresh enough. `link` is the connection to
-  consensus, and `saving` writes snapshots. `waits` has the blocked commands, such as BLPOP.
-- The *agreement* is the replicated record of what commands mean. Its *level* is the version of the
-  built-in behaviour that all nodes follow. The *log's clock* is the time that entries carry.
-- An *incarnation* identifies one set of a node's files. A node that starts empty gets a new one.
-- Our `Future` takes a result or an error through `set`. An exception in a callback from
-  `add_serving_callback` stops the node.
+The code calls the `RaftNode` its `host`. A node is *serving* while it has a leader to work with,
+and *current* once it has caught up with the log.
 
 Threads
 -------
