@@ -100,7 +100,7 @@ def catch_up(archive: Path, node: Node) -> None:
     eventually(lambda: any(file.last >= index for file in Archive(str(archive)).entries))
 
 
-class Load:
+class MixedWriters:
     """Writers of every kind of data. `acknowledged` has the answers of each, in order."""
 
     def __init__(self, client: Client, zookeeper: Any) -> None:
@@ -176,7 +176,7 @@ def test_every_write_before_a_deletion_comes_back(
         ThreadPoolExecutor(8) as pool,
     ):
         client.command("SADD", "set", *range(10_000))
-        load = Load(client, zookeeper)
+        load = MixedWriters(client, zookeeper)
         writers = [pool.submit(load.write, name) for name in load.writers]
         try:
             load.progress()

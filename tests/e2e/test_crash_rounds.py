@@ -25,7 +25,7 @@ WRITERS = 6
 WRITES_BEFORE_KILL = 150
 
 
-class Load(threading.Thread):
+class CrashWriter(threading.Thread):
     """A client that sets unique keys, appends to a list and counts, through any node that answers.
 
     Acknowledged writes must survive. A write that got an error or a broken connection may or may
@@ -77,7 +77,7 @@ def dump(node: Node) -> dict[str, object]:
         return held
 
 
-def check_lists(held: dict[str, object], load: Load) -> None:
+def check_lists(held: dict[str, object], load: CrashWriter) -> None:
     pushed = held.get(f"list:{load.name}", [])
     assert isinstance(pushed, list)
     assert len(pushed) == len(set(pushed)), "a write took effect twice"
@@ -96,7 +96,8 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 def one_round(cluster: Cluster, number: int, rng: random.Random) -> tuple[int, int]:
     """Returns how many writes were acknowledged and how many failed."""
     loads = [
-        Load(f"{number}-{n}", cluster.nodes, random.Random(rng.random())) for n in range(WRITERS)
+        CrashWriter(f"{number}-{n}", cluster.nodes, random.Random(rng.random()))
+        for n in range(WRITERS)
     ]
     for load in loads:
         load.start()
@@ -127,7 +128,7 @@ def one_round(cluster: Cluster, number: int, rng: random.Random) -> tuple[int, i
     )
 
 
-def check_round(cluster: Cluster, loads: list[Load], number: int) -> None:
+def check_round(cluster: Cluster, loads: list[CrashWriter], number: int) -> None:
     for node in cluster.nodes:
         eventually(lambda n=node: n.answers() and n.client().get("x") is None)
     held = [eventually(lambda n=node: dump(n)) for node in cluster.nodes]

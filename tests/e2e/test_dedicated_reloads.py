@@ -68,7 +68,7 @@ def post_fork(server, worker):
 """
 
 
-class Site(WebServer):
+class ReloadingServer(WebServer):
     def __init__(self, folder: Path) -> None:
         super().__init__(folder, "-m gunicorn shop:app -w 2 -b 127.0.0.1:PORT")
         self.http = f"127.0.0.1:{free_port()}"
@@ -104,14 +104,16 @@ class Site(WebServer):
 
 
 @pytest.fixture
-def site(tmp_path: Path) -> Iterator[Site]:
-    site = Site(tmp_path)
+def site(tmp_path: Path) -> Iterator[ReloadingServer]:
+    site = ReloadingServer(tmp_path)
     yield site
     site.stop(signal.SIGKILL)
 
 
 @pytest.mark.parametrize("kind", ["worker", "node"])
-def test_the_old_node_serves_during_an_import_but_holds_up_a_rollout(site: Site, kind: str) -> None:
+def test_the_old_node_serves_during_an_import_but_holds_up_a_rollout(
+    site: ReloadingServer, kind: str
+) -> None:
     site.open()
     site.reload_until_import(kind)
     with connect(site.node_port) as client:
@@ -125,7 +127,7 @@ def test_the_old_node_serves_during_an_import_but_holds_up_a_rollout(site: Site,
 
 
 @pytest.mark.parametrize("victim", ["old", "new"])
-def test_a_reload_survives_the_death_of_either_process(site: Site, victim: str) -> None:
+def test_a_reload_survives_the_death_of_either_process(site: ReloadingServer, victim: str) -> None:
     site.open()
     pids = {"old": site.owner(), "new": site.reload_until_import("node")}
     os.kill(pids[victim], signal.SIGKILL)
@@ -135,7 +137,7 @@ def test_a_reload_survives_the_death_of_either_process(site: Site, victim: str) 
     eventually(lambda: set(filter(alive, pids.values())) <= {site.owner()})
 
 
-def test_the_shutdown_command_also_ends_a_successor(site: Site) -> None:
+def test_the_shutdown_command_also_ends_a_successor(site: ReloadingServer) -> None:
     site.open()
     successor = site.reload_until_import("node")
     with connect(site.node_port) as client:
@@ -152,7 +154,9 @@ def test_the_shutdown_command_also_ends_a_successor(site: Site) -> None:
         ("gunicorn.conf.py", "raw_env = ['FEE=2']"),
     ],
 )
-def test_writes_have_the_settings_of_the_new_workers(site: Site, file: str, text: str) -> None:
+def test_writes_have_the_settings_of_the_new_workers(
+    site: ReloadingServer, file: str, text: str
+) -> None:
     site.open()
     (site.folder / file).write_text(text)
     site.reload()
@@ -160,7 +164,9 @@ def test_writes_have_the_settings_of_the_new_workers(site: Site, file: str, text
 
 
 @pytest.mark.parametrize("configuration", ["", NUMBERED_WORKERS], ids=["plain", "numbered"])
-def test_new_workers_with_the_same_settings_keep_the_node(site: Site, configuration: str) -> None:
+def test_new_workers_with_the_same_settings_keep_the_node(
+    site: ReloadingServer, configuration: str
+) -> None:
     (site.folder / "gunicorn.conf.py").write_text(configuration)
     site.open()
     if configuration:
@@ -175,7 +181,7 @@ def test_new_workers_with_the_same_settings_keep_the_node(site: Site, configurat
     assert site.owner() == owner
 
 
-def test_a_variable_counts_again_once_the_workers_agree_on_it(site: Site) -> None:
+def test_a_variable_counts_again_once_the_workers_agree_on_it(site: ReloadingServer) -> None:
     """They differ in a setting for a moment if it is corrected between two quick reloads."""
     configuration = site.folder / "gunicorn.conf.py"
     configuration.write_text(NUMBERED_WORKERS.replace("WORKER", "FEE"))
@@ -186,7 +192,9 @@ def test_a_variable_counts_again_once_the_workers_agree_on_it(site: Site) -> Non
     eventually(lambda: site.ask("GET", "/") == (200, [50, 50]))
 
 
-def test_a_reload_brings_a_file_that_a_write_has_loaded_at_its_first_call(site: Site) -> None:
+def test_a_reload_brings_a_file_that_a_write_has_loaded_at_its_first_call(
+    site: ReloadingServer,
+) -> None:
     site.open()
     for price in (5, 70):
         (site.folder / "price.txt").write_text(str(price))

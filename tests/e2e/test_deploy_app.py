@@ -50,7 +50,7 @@ def block(words: str, kind: str = "sh", page: str = PAGE) -> str:
     return found
 
 
-class Site:
+class BalancedHosts:
     """The three hosts of the page, and their load balancer."""
 
     def __init__(self, folder: Path) -> None:
@@ -137,13 +137,13 @@ class Site:
 
 
 @pytest.fixture
-def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[BalancedHosts]:
     """The service after step 4."""
     haproxy = require_program("haproxy")
     monkeypatch.setenv("PYTHONPATH", str(ROOT), prepend=os.pathsep)
     monkeypatch.setenv("no_proxy", "*")
     monkeypatch.setenv("RCLONE_CONFIG_STORE_TYPE", "local")
-    site = Site(tmp_path)
+    site = BalancedHosts(tmp_path)
     for host in HOSTS:
         site.install(host)
     site.run(block("openssl rand"))
@@ -162,7 +162,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
 
 
 @contextlib.contextmanager
-def bookings_succeed(site: Site) -> Iterator[None]:
+def bookings_succeed(site: BalancedHosts) -> Iterator[None]:
     """Book seats through the load balancer while the block runs."""
     ending = threading.Event()
 
@@ -181,7 +181,7 @@ def bookings_succeed(site: Site) -> Iterator[None]:
     assert statuses.result() == {200}
 
 
-def test_no_request_fails_in_a_release_a_correction_and_a_rollback(site: Site) -> None:
+def test_no_request_fails_in_a_release_a_correction_and_a_rollback(site: BalancedHosts) -> None:
     site.run(block("--program app:node"))
     with bookings_succeed(site):
         for host in HOSTS:
@@ -193,7 +193,7 @@ def test_no_request_fails_in_a_release_a_correction_and_a_rollback(site: Site) -
     assert site.run("curl 10.0.0.9:80/seats/a1") == '{"owner":"anne"}'
 
 
-def test_the_password_changes_as_the_page_on_security_says(site: Site) -> None:
+def test_the_password_changes_as_the_page_on_security_says(site: BalancedHosts) -> None:
     old, new = site.path("/etc/seats/password").read_text().strip(), "a-new-password"
     both = block("also NEW", "text", page="security.md")
     both = both.replace("OLD-PASSWORD", old).replace("NEW-PASSWORD", new)
@@ -204,7 +204,7 @@ def test_the_password_changes_as_the_page_on_security_says(site: Site) -> None:
             eventually(lambda wanted=logins: [*map(site.count_logins, (old, new))] == wanted)
 
 
-def test_a_piped_backup_outlasts_a_failed_one_and_is_restored(site: Site) -> None:
+def test_a_piped_backup_outlasts_a_failed_one_and_is_restored(site: BalancedHosts) -> None:
     require_program("rclone")
     site.run("bash /opt/seats/backup.sh")
     (backup,) = (site.folder / "seats-backups").iterdir()

@@ -28,7 +28,7 @@ from tests.e2e.cluster import PATIENT, ROOT, WAIT_SECONDS, Cluster, Node, eventu
 EXAMPLES = ROOT / "examples"
 
 
-class Site(threading.Thread):
+class CountingServer(threading.Thread):
     """A web server on loopback that counts its visitors."""
 
     def __init__(self) -> None:
@@ -57,8 +57,8 @@ class Site(threading.Thread):
 
 
 @pytest.fixture
-def site() -> Iterator[Site]:
-    made = Site()
+def site() -> Iterator[CountingServer]:
+    made = CountingServer()
     made.start()
     yield made
     made.close()
@@ -114,7 +114,7 @@ def test_the_plain_node_example_survives_its_leader(tmp_path: Path, ended: list[
 
 
 def test_url_checker_runs_on_the_leader_and_moves(
-    tmp_path: Path, ended: list[Cluster], site: Site
+    tmp_path: Path, ended: list[Cluster], site: CountingServer
 ) -> None:
     cluster = started(tmp_path, "url_checker.py", "--every", "0.2", *PATIENT)
     ended.append(cluster)
@@ -139,7 +139,7 @@ def test_url_checker_runs_on_the_leader_and_moves(
 
 
 def test_url_checker_never_runs_twice_on_a_node(
-    tmp_path: Path, ended: list[Cluster], site: Site
+    tmp_path: Path, ended: list[Cluster], site: CountingServer
 ) -> None:
     every = 1.0
     cluster = started(tmp_path, "url_checker.py", "--every", str(every))
@@ -208,7 +208,9 @@ def test_cas_has_one_winner_and_keeps_it(tmp_path: Path, ended: list[Cluster]) -
             client.execute_command("cas", "owner")
 
 
-def test_ping_monitor_votes_and_decides(tmp_path: Path, ended: list[Cluster], site: Site) -> None:
+def test_ping_monitor_votes_and_decides(
+    tmp_path: Path, ended: list[Cluster], site: CountingServer
+) -> None:
     targets = f"127.0.0.1:{site.port},127.0.0.1:{free_port()}"
     cluster = started(
         tmp_path, "ping_monitor.py", "--targets", targets, "--every", "0.2", "--fails", "2"

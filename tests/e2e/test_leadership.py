@@ -42,7 +42,7 @@ class Writer(threading.Thread):
                 self.over.wait(THINK_SECONDS)
 
 
-class Load:
+class WriterGroup:
     """Several writers on some nodes."""
 
     def __init__(self, nodes: list[Node], each: int = 3) -> None:
@@ -75,7 +75,7 @@ class Load:
 def test_sigterm_of_the_leader_under_load_is_seen_by_nobody(three: Cluster) -> None:
     leader = three.leader()
     others = [node for node in three.nodes if node is not leader]
-    load = Load(others)
+    load = WriterGroup(others)
     load.goes_on(50, three.tails)
     assert leader.stop(signal.SIGTERM) == 0
     load.goes_on(50, three.tails)
@@ -91,7 +91,7 @@ def test_sigterm_of_the_leader_under_load_is_seen_by_nobody(three: Cluster) -> N
 def test_kill_9_of_the_leader_under_load_loses_nothing(three: Cluster) -> None:
     leader = three.leader()
     others = [node for node in three.nodes if node is not leader]
-    load = Load(others)
+    load = WriterGroup(others)
     load.goes_on(50, three.tails)
     leader.kill()
     load.goes_on(50, three.tails)
@@ -132,7 +132,7 @@ def test_a_follower_that_fell_behind_the_log_gets_a_snapshot(tmp_path: Path) -> 
         )
         behind = int(absent.info()["raft_applied_index"])
         assert absent.stop() == 0
-        load = Load(three.running(), each=4)
+        load = WriterGroup(three.running(), each=4)
         load.goes_on(450, three.tails)
         # Writes that arrive together share an entry, so their number says little about the log.
         for node in three.running():

@@ -69,7 +69,7 @@ def command(*words: str) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-class Load:
+class ReleaseCallers:
     """Callers of all three releases add one euro at a time, each in its own unit."""
 
     def __init__(self, nodes: list[Node], seed: int) -> None:
@@ -115,7 +115,7 @@ def test_three_releases_in_any_order_lose_nothing(tmp_path: Path, seed: int) -> 
     rng = random.Random(seed)
     with cluster(tmp_path, 3, "--digests", "all", program=program(tmp_path, First)) as made:
         eventually(lambda: not refusal(made.leader(), "seats.fill", 0, ITEMS))
-        load = Load(made.nodes, seed)
+        load = ReleaseCallers(made.nodes, seed)
         with load.running():
             eventually(lambda: load.versions, what=made.tails)
             for goal in (2, 3):

@@ -240,7 +240,7 @@ def test_the_workers_of_a_reload_do_not_wait_for_the_node(serve: Serve, flag: st
     assert server.ask("GET", "/") == (200, "second release")
 
 
-class Load:
+class WalletClients:
     """Clients of the wallet. They repeat a transfer until it is answered, but never a deposit."""
 
     def __init__(self, servers: list[WebServer]) -> None:
@@ -304,7 +304,7 @@ def test_the_wallet_loses_and_doubles_nothing_when_workers_and_the_leader_die(se
     for name, server in zip("abc", servers.values(), strict=True):
         workers_of(server)
         assert server.ask("POST", f"/accounts/{name}/deposits", {"cents": 10**6})[0] == 200
-    load = Load([*servers.values()])
+    load = WalletClients([*servers.values()])
     with ThreadPoolExecutor(8) as pool:
         clients = [pool.submit(load.run, client) for client in range(8)]
 

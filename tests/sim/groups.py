@@ -166,7 +166,9 @@ class Link:
         self.end(LOST)
 
 
-class Pair:
+class GroupPair:
+    """Two simulated groups that share one `World`."""
+
     def __init__(self, seed):
         self.world, self.random = World(seed), Random(seed)
         self.groups = [Group(self.world, number) for number in range(2)]
@@ -448,7 +450,7 @@ class Pair:
 
 def simulate(seed):
     """Run one seed, and return counts of what happened. Raises if a rule is broken."""
-    pair = Pair(seed)
+    pair = GroupPair(seed)
     make_settings = partial(pair.settings)
     make_settings.from_serving = Settings.from_serving
     with contextlib.ExitStack() as stack:

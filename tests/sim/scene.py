@@ -14,7 +14,7 @@ from tests.sim.run import Simulation
 from tests.sim.shape import Options
 
 
-class Scene:
+class QuietCluster:
     """A quiet cluster, whose faults a test chooses."""
 
     def __init__(self, nodes: int, **shape: Any) -> None:
@@ -24,7 +24,7 @@ class Scene:
         self.simulation.shape.loss = self.simulation.shape.repeat = 0.0
         self.simulation.shape.overtake = 0.0
 
-    def __enter__(self) -> Scene:
+    def __enter__(self) -> QuietCluster:
         self._running = self.simulation.running()
         self._running.__enter__()
         self.simulation.found()

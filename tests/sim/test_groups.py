@@ -13,7 +13,7 @@ from pyraft_fast._server.sharding.agent import Agent
 from pyraft_fast._server.sharding.edits import EditRecorder
 from pyraft_fast._server.sharding.moves import Moves
 from pyraft_fast._server.sharding.router import DirtyKeys, Router
-from tests.sim.groups import Pair, simulate
+from tests.sim.groups import GroupPair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken
 
@@ -72,14 +72,14 @@ def play(monkeypatch, scene):
     def run(pair):
         for group in pair.groups:
             group.shape.loss = 0.0  # a lost heartbeat could change the leader
-            group.shape.nodes = 3  # all at once, which takes less time than `Pair.found`
+            group.shape.nodes = 3  # all at once, which takes less time than `GroupPair.found`
             group.found()
         pair.wait("both groups join", pair.is_at_rest)
         leaders = [group.leader() for group in pair.groups]
         pair.finish("the scene ends", [pair.spawn(scene(pair, *leaders))])
         pair.world.run(pair.world.now + 0.01)  # raises what the scene raised
 
-    monkeypatch.setattr(Pair, "play", run)
+    monkeypatch.setattr(GroupPair, "play", run)
     simulate(1)
 
 

@@ -16,7 +16,7 @@ from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
 from tests.sim.cluster import Cluster
-from tests.sim.scene import Scene, call
+from tests.sim.scene import QuietCluster, call
 from tests.support.thresholds import using
 
 pytestmark = pytest.mark.from_source
@@ -59,34 +59,34 @@ class Host(simulated.SimHost):
         self.machines.add(Locks, Carts)
 
 
-def ask(scene: Scene, *words: Any) -> Any:
+def ask(scene: QuietCluster, *words: Any) -> Any:
     answer = call(scene.leader(), *words)
     scene.until(answer.done)
     return answer.get()
 
 
-def wait(scene: Scene, seconds: float) -> None:
+def wait(scene: QuietCluster, seconds: float) -> None:
     world = scene.simulation.world
     world.run(world.now + seconds)
 
 
 @pytest.fixture
-def scene(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scene]:
+def scene(monkeypatch: pytest.MonkeyPatch) -> Iterator[QuietCluster]:
     monkeypatch.setattr(simulated, "SimHost", Host)
-    with Scene(3, digests="all", drift=0.0, kinds=()) as made:
+    with QuietCluster(3, digests="all", drift=0.0, kinds=()) as made:
         wait(made, 1)
         assert ask(made, "raft.upgrade") == LEVEL
         yield made
 
 
-def lose_majority(scene: Scene) -> None:
+def lose_majority(scene: QuietCluster) -> None:
     for follower in scene.followers():
         scene.cut_off(follower)
     wait(scene, OUTAGE)
     scene.mend()
 
 
-def lose_power(scene: Scene, has_snapshots: bool = False) -> None:
+def lose_power(scene: QuietCluster, has_snapshots: bool = False) -> None:
     machines = scene.simulation.machines.values()
     for machine in machines if has_snapshots else ():
         scene.simulation.nemesis._ask_snapshot(machine)
@@ -99,13 +99,13 @@ def lose_power(scene: Scene, has_snapshots: bool = False) -> None:
         machine.start()
 
 
-def lose_power_after_snapshots(scene: Scene) -> None:
+def lose_power_after_snapshots(scene: QuietCluster) -> None:
     lose_power(scene, has_snapshots=True)
 
 
 @pytest.mark.parametrize("outage", [lose_majority, lose_power, lose_power_after_snapshots])
 def test_a_lease_survives_an_outage_and_then_runs_out(
-    scene: Scene, outage: Callable[[Scene], None]
+    scene: QuietCluster, outage: Callable[[QuietCluster], None]
 ) -> None:
     assert ask(scene, "locks.take", "backup", "ann", LEASE) == 1
     ask(scene, "carts.fill", "a")
@@ -122,7 +122,7 @@ def test_a_lease_survives_an_outage_and_then_runs_out(
     assert sum(AGREE.encode() in record for record in records) == 1, "the cluster's time has jumped"
 
 
-def test_a_lease_runs_out_on_time_in_an_idle_cluster(scene: Scene) -> None:
+def test_a_lease_runs_out_on_time_in_an_idle_cluster(scene: QuietCluster) -> None:
     ask(scene, "locks.take", "backup", "ann", LEASE)
     wait(scene, LEASE - 0.1)
     assert ask(scene, "locks.holder", "backup") is not None

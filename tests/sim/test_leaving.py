@@ -12,7 +12,7 @@ import pytest
 
 from pyraft_fast._server.shard import turn
 from tests.sim.machine import Machine
-from tests.sim.scene import Scene
+from tests.sim.scene import QuietCluster
 from tests.support.samples import sample
 
 pytestmark = pytest.mark.from_source
@@ -40,7 +40,9 @@ def test_nobody_is_left_in_doubt_by_a_removal(seed: int, monkeypatch: pytest.Mon
     monkeypatch.setattr(turn, "TAKE_BYTES", 500)
     rng = Random(seed)
     shape = {name: rng.choice(sizes) for name, sizes in SMALL.items()}
-    with Scene(rng.choice((3, 4, 5)), answer_seconds=2.0, digests="sampled", **shape) as scene:
+    with QuietCluster(
+        rng.choice((3, 4, 5)), answer_seconds=2.0, digests="sampled", **shape
+    ) as scene:
         simulation, clients = scene.simulation, scene.simulation.clients
         leaving = rng.choice([scene.leader(), *scene.followers()])
         asked = rng.choice([scene.leader(), *scene.followers()])

@@ -16,7 +16,7 @@ from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
 from tests.sim import seats
-from tests.sim.scene import Scene, call
+from tests.sim.scene import QuietCluster, call
 from tests.sim.seats import RELEASES
 from tests.unit.machines.seats import EURO
 
@@ -62,7 +62,7 @@ def test_a_job_that_starts_over_does_not_switch_twice(monkeypatch: pytest.Monkey
 
     monkeypatch.setattr(JobContext, "submit_as", interrupted)
     monkeypatch.setattr(JobContext, "_save", slow_save)
-    with Scene(3) as scene:
+    with QuietCluster(3) as scene:
         nodes, world = [*scene.simulation.machines.values()], scene.simulation.world
         scene.until(call(scene.leader(), "seats.fill", 1, 3).done)
         for node in nodes:
@@ -79,7 +79,9 @@ def test_a_job_that_starts_over_does_not_switch_twice(monkeypatch: pytest.Monkey
 @pytest.mark.parametrize("seed", range(40))
 def test_every_acknowledged_write_survives(seed: int) -> None:
     rng = Random(seed)
-    with Scene(3, digests="sampled", log_max=rng.choice((20, 1000)), tail_entries=0) as scene:
+    with QuietCluster(
+        3, digests="sampled", log_max=rng.choice((20, 1000)), tail_entries=0
+    ) as scene:
         nodes, world = [*scene.simulation.machines.values()], scene.simulation.world
         scene.until(call(scene.leader(), "seats.fill", 0, SEATS).done)
         calls: list[Future] = []

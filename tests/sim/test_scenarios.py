@@ -9,14 +9,14 @@ import pytest
 from pyraft_fast.future import Future
 from tests.sim.bugs import named
 from tests.sim.lines import Lines
-from tests.sim.scene import Scene
+from tests.sim.scene import QuietCluster
 
 pytestmark = pytest.mark.from_source
 
 
 def test_a_laggard_answers_a_leader_that_was_set_up_anew_behind_its_back() -> None:
     """The laggard knows only the leader's old incarnation. The leader must accept its links."""
-    with Scene(5) as scene:
+    with QuietCluster(5) as scene:
         laggard, lost = scene.followers()[:2]
         scene.cut_off(laggard)
         lost.kill()
@@ -42,7 +42,7 @@ def test_a_laggard_answers_a_leader_that_was_set_up_anew_behind_its_back() -> No
 
 def test_a_node_that_moved_finds_a_leader_it_never_heard_of() -> None:
     """The leader is a new member, which looks for the node at its old address."""
-    with Scene(3) as scene:
+    with QuietCluster(3) as scene:
         mover = scene.followers()[0]
         mover.is_held = True
         mover.kill()
@@ -66,7 +66,7 @@ def test_a_node_that_moved_finds_a_leader_it_never_heard_of() -> None:
 
 def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it() -> None:
     """A new consensus process does not yet know that the applied entries are committed."""
-    with Scene(3, segment_bytes=4096, tail_entries=0, log_max=1000) as scene:
+    with QuietCluster(3, segment_bytes=4096, tail_entries=0, log_max=1000) as scene:
         leader, (node, other) = scene.leader(), scene.followers()
         scene.until(lambda: not leader.service.readiness.why_not())  # or the writes share an entry
         leader.disk_delay = other.disk_delay = (0.5, 0.5)
@@ -94,7 +94,7 @@ def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it(
 
 def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it() -> None:
     """Newer snapshots arrive meanwhile, and only two of those that are not awaited are kept."""
-    with Scene(3, segment_bytes=4096, tail_entries=0, tail_bytes_max=0) as scene:
+    with QuietCluster(3, segment_bytes=4096, tail_entries=0, tail_bytes_max=0) as scene:
         leader, (node, _) = scene.leader(), scene.followers()
         harness, clients = scene.simulation.world.harness, scene.simulation.clients
         scene.until(lambda: not leader.service.readiness.why_not())  # or the writes share an entry
@@ -122,7 +122,7 @@ def test_a_snapshot_stays_until_a_serving_process_that_stood_still_has_loaded_it
 
 def test_two_nodes_that_moved_at_once_find_each_other_by_one_list_that_is_right() -> None:
     """The leader is the sole voter, and first tries its list while the other is unreachable."""
-    with Scene(2) as scene:
+    with QuietCluster(2) as scene:
         operator, network = scene.simulation.operator, scene.simulation.network
         leader, other = scene.leader(), scene.followers()[0]
         operator.ask(leader, "change", "demote", other.nid, "")
@@ -149,7 +149,7 @@ def test_two_nodes_that_moved_at_once_find_each_other_by_one_list_that_is_right(
 
 
 def test_a_node_whose_files_were_put_back_is_refused_by_all_and_comes_back_empty() -> None:
-    with Scene(3) as scene:
+    with QuietCluster(3) as scene:
         operator, clients = scene.simulation.operator, scene.simulation.clients
         harness = scene.simulation.world.harness
         node = scene.followers()[0]
@@ -170,7 +170,7 @@ def test_a_node_whose_files_were_put_back_is_refused_by_all_and_comes_back_empty
 
 def test_a_node_that_stands_still_survives_the_end_of_its_consensus_process() -> None:
     """The entry that it cannot run is put into the ring again, which must not stop the node."""
-    with Scene(3) as scene:
+    with QuietCluster(3) as scene:
         node, clients = scene.followers()[0], scene.simulation.clients
         node.serving.soon(clients._aside, node, ("own", "x"))
         scene.until(lambda: "own" in node.host.store.data)
@@ -190,7 +190,10 @@ def test_a_node_that_stands_still_survives_the_end_of_its_consensus_process() ->
 def test_a_blocked_client_gets_an_element_that_arrives_in_a_snapshot(has_bug: bool) -> None:
     """Random runs rarely get here, so this scene also shows that the bug would be seen."""
     bug = named("asleep-behind-snapshot").apply() if has_bug else nullcontext()
-    with bug, Scene(3, segment_bytes=4096, tail_entries=0, tail_bytes_max=0, inflight=1) as scene:
+    with (
+        bug,
+        QuietCluster(3, segment_bytes=4096, tail_entries=0, tail_bytes_max=0, inflight=1) as scene,
+    ):
         leader, (node, _) = scene.leader(), scene.followers()
         world, lines = scene.simulation.world, Lines(scene.simulation)
         scene.until(lambda: node.host.store.level > 1)

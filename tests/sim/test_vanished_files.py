@@ -7,13 +7,13 @@ import pytest
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast.future import Future
 from tests.sim.machine import Machine
-from tests.sim.scene import Scene
+from tests.sim.scene import QuietCluster
 from tests.support.samples import sample
 
 pytestmark = pytest.mark.from_source
 
 
-def write(scene: Scene, count: int) -> None:
+def write(scene: QuietCluster, count: int) -> None:
     leader = scene.leader()
     assert leader.serving is not None
     for number in range(count):
@@ -24,12 +24,12 @@ def write(scene: Scene, count: int) -> None:
         assert not isinstance(future.value, Exception)
 
 
-def pass_time(scene: Scene, seconds: float) -> None:
+def pass_time(scene: QuietCluster, seconds: float) -> None:
     world = scene.simulation.world
     world.run(world.now + seconds)
 
 
-def stop_all(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> list[Machine]:
+def stop_all(scene: QuietCluster, monkeypatch: pytest.MonkeyPatch) -> list[Machine]:
     """Kill all nodes, which may refuse their next start."""
     pass_time(scene, 1.5)
     monkeypatch.setattr(scene.simulation.checks, "node_failed", lambda machine, text: None)
@@ -41,7 +41,7 @@ def stop_all(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> list[Machine]:
 
 @pytest.mark.parametrize("ending", sample(2, [".log", ".dat", ".tmp", ""]))
 def test_no_write_is_lost_if_all_running_nodes_lose_files_at_once(ending: str) -> None:
-    with Scene(3, segment_bytes=8192, log_max=30) as scene:
+    with QuietCluster(3, segment_bytes=8192, log_max=30) as scene:
         write(scene, 50)
         pass_time(scene, 3.5)  # the last node starts its snapshot after 2 s
         machines = scene.simulation.operator.machines()
@@ -58,7 +58,7 @@ def test_no_write_is_lost_if_all_running_nodes_lose_files_at_once(ending: str) -
 
 
 def test_nodes_that_all_lost_their_logs_found_no_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
-    with Scene(3, log_max=10_000) as scene:
+    with QuietCluster(3, log_max=10_000) as scene:
         emptied, *others = stop_all(scene, monkeypatch)
         emptied.disk.wipe()  # it has the smallest id, and would be the founder
         for machine in (emptied, *others):
@@ -71,7 +71,7 @@ def test_nodes_that_all_lost_their_logs_found_no_cluster(monkeypatch: pytest.Mon
 
 
 def test_a_stopped_node_that_lost_its_log_gets_the_data_from_the_others() -> None:
-    with Scene(3, log_max=10_000) as scene:
+    with QuietCluster(3, log_max=10_000) as scene:
         write(scene, 1)
         pass_time(scene, 1.5)
         lost = scene.followers()[0]
@@ -86,7 +86,7 @@ def test_a_stopped_node_that_lost_its_log_gets_the_data_from_the_others() -> Non
 def test_a_node_says_that_it_waits_for_the_members_in_its_files(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    with Scene(3) as scene:
+    with QuietCluster(3) as scene:
         for other in scene.simulation.operator.machines():
             other.is_held = True
         machine = stop_all(scene, monkeypatch)[0]
@@ -100,7 +100,7 @@ def test_a_node_says_that_it_waits_for_the_members_in_its_files(
 
 
 def test_a_node_without_its_newest_segment_does_not_start(monkeypatch: pytest.MonkeyPatch) -> None:
-    with Scene(1, segment_bytes=8192, log_max=10_000) as scene:
+    with QuietCluster(1, segment_bytes=8192, log_max=10_000) as scene:
         write(scene, 30)
         (machine,) = stop_all(scene, monkeypatch)
         machine.disk.remove(max(name for name in machine.disk.files if name.endswith(".log")))

@@ -10,7 +10,7 @@ import pytest
 from pyraft_fast._server.bounds import bounds
 from tests.support.samples import IS_LONG
 from tests.support.turn_script import script
-from tests.support.turn_world import LOW_BOUNDS, World
+from tests.support.turn_world import LOW_BOUNDS, ScriptedNode
 
 SEEDS, STEPS = 600 if IS_LONG else 25, 80
 
@@ -27,7 +27,7 @@ def play(seed: int) -> str:
     seen = hashlib.sha256()
     with pytest.MonkeyPatch.context() as patch:
         lower(patch, {name: low for name, low in LOW_BOUNDS.items() if rng.random() < 0.6})
-        world = World(password)
+        world = ScriptedNode(password)
         for step in script(rng, STEPS):
             seen.update(repr(world.play(*step)).encode())
     return seen.hexdigest()

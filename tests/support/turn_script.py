@@ -1,4 +1,4 @@
-"""Random scripts for `turn_world.World`: what clients send, and what a node does meanwhile."""
+"""Random scripts for `ScriptedNode`: what clients send, and what the node does meanwhile."""
 
 from __future__ import annotations
 

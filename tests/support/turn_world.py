@@ -1,6 +1,6 @@
 """A node's serving loop with a fake log, rounds, transports and handlers, driven by the test.
 
-`World` plays the steps of `turn_script`, and `seen` returns what is observable after each. A
+`ScriptedNode` plays the steps of `turn_script`, and `seen` returns what is observable after each. A
 command's second word tells its handler what to do.
 """
 
@@ -91,7 +91,7 @@ class Client(Connection):
 class Transport:
     """Keeps what was written. A stalled client reads none of it."""
 
-    def __init__(self, world: World, line: Client) -> None:
+    def __init__(self, world: ScriptedNode, line: Client) -> None:
         self.world = world
         self.line = line
         self.inbox = b""
@@ -165,7 +165,7 @@ class PlayedQueue(ReadQueue):
 class Caller(Requester):
     """The origin of in-process calls."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: ScriptedNode) -> None:
         super().__init__()
         self.world, self.name = world, "call"
         self.read_mode = world.levels[0]
@@ -178,7 +178,7 @@ class Caller(Requester):
             self.world.front.reader.run_reads(self)
 
 
-class World:
+class ScriptedNode:
     """One node; `log` is what happened in a step, in order."""
 
     def __init__(self, password: str | None = None) -> None:

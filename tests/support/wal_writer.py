@@ -9,7 +9,7 @@ from pathlib import Path
 from pyraft_fast._native._wal_writer import WalWriter
 
 
-class Bench:
+class WriterWithFile:
     """A WAL writer, its wakeup and a file."""
 
     def __init__(self, folder: Path, blank_behind: bool = False) -> None:

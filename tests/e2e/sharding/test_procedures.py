@@ -38,7 +38,7 @@ def members(hosts):
     return "-e", ",".join(f"{host.nid}/{host.addr}" for host in hosts)
 
 
-class Site:
+class OperatedHosts:
     """The hosts of one cluster, and its operator."""
 
     def __init__(self, folder):
@@ -138,7 +138,7 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path):
-    made = Site(tmp_path)
+    made = OperatedHosts(tmp_path)
     try:
         yield made
         assert not any("Traceback" in host.text() for host in made.hosts), made.tails()

@@ -38,7 +38,7 @@ class TooDear(RaftException):
     code = "TOODEAR"
 
 
-class Scene:
+class ProxiedNode:
     """A node, a proxy in front of it, and clients that know only the proxy's address."""
 
     def __init__(self, node: FakeNode, proxy: Proxy, way: str) -> None:
@@ -62,9 +62,9 @@ class Scene:
 
 
 @pytest.fixture(params=WAYS)
-def scene(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Scene]:
+def scene(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[ProxiedNode]:
     with running(tmp_path) as node, Proxy(node.engine.port) as proxy:
-        made = Scene(node, proxy, request.param)
+        made = ProxiedNode(node, proxy, request.param)
         try:
             yield made
         finally:
@@ -72,7 +72,7 @@ def scene(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Scene]:
                 client.end()
 
 
-def test_answers_that_are_lost_change_nothing(scene: Scene) -> None:
+def test_answers_that_are_lost_change_nothing(scene: ProxiedNode) -> None:
     """Each thread sees its own writes once, in order, though every fourth answer is lost."""
     rng, lost = random.Random(3), []
 
@@ -93,7 +93,7 @@ def test_answers_that_are_lost_change_nothing(scene: Scene) -> None:
     assert len(lost) > 10
 
 
-def test_a_script_whose_answer_is_lost_runs_once(scene: Scene) -> None:
+def test_a_script_whose_answer_is_lost_runs_once(scene: ProxiedNode) -> None:
     client, lost = scene.client(), set()
     script = "return 'count ' .. redis.call('incr', KEYS[1])"
     library = f"#!lua name=counter\nredis.register_function('count', function(KEYS) {script} end)"
@@ -106,7 +106,7 @@ def test_a_script_whose_answer_is_lost_runs_once(scene: Scene) -> None:
         assert lost
 
 
-def test_every_logged_command_for_data_counts_as_a_write(scene: Scene) -> None:
+def test_every_logged_command_for_data_counts_as_a_write(scene: ProxiedNode) -> None:
     names = [name for name, spec in SPECS.items() if spec.logged and not name.startswith("raft.")]
     cluster = rules.ClusterState(scene.proxy.addr)
     described = zip(names, scene.client().command("COMMAND", "INFO", *names), strict=True)
@@ -114,7 +114,7 @@ def test_every_logged_command_for_data_counts_as_a_write(scene: Scene) -> None:
     assert repeated == {"script", "function"}  # loading the same code twice changes nothing
 
 
-def test_a_write_that_was_held_back_does_not_happen_later(scene: Scene) -> None:
+def test_a_write_that_was_held_back_does_not_happen_later(scene: ProxiedNode) -> None:
     client, began = scene.client(timeout=0.5), time.monotonic()
     assert client.command("INCR", "n", timeout=20) == 1
     scene.proxy.passes.clear()
@@ -128,7 +128,7 @@ def test_a_write_that_was_held_back_does_not_happen_later(scene: Scene) -> None:
     assert client.command("INCR", "n", timeout=20) == 2
 
 
-def test_errors_are_ours_by_their_code_and_those_of_the_program(scene: Scene) -> None:
+def test_errors_are_ours_by_their_code_and_those_of_the_program(scene: ProxiedNode) -> None:
     def do_buy(node: Any, words: Any) -> None:
         raise TooDear(f"{words[1]} costs 5") if words[1] == "pen" else RaftException("none")
 
@@ -151,7 +151,7 @@ def test_errors_are_ours_by_their_code_and_those_of_the_program(scene: Scene) ->
         scene.client(errors=[RaftException])
 
 
-def test_replies_reach_the_caller_unchanged(scene: Scene) -> None:
+def test_replies_reach_the_caller_unchanged(scene: ProxiedNode) -> None:
     client = scene.client()
     assert client.command("HSET", "h", "a", 1, "b", 2.5) == 2
     assert client.command("HGETALL", "h") == {"a": "1", "b": "2.5"}
@@ -167,7 +167,7 @@ def test_replies_reach_the_caller_unchanged(scene: Scene) -> None:
     assert client.command("GETSET", "long", "") == long
 
 
-def test_a_client_works_in_its_chosen_database(scene: Scene) -> None:
+def test_a_client_works_in_its_chosen_database(scene: ProxiedNode) -> None:
     client, other = scene.client(database=3), scene.client()
     assert client.command("INCR", "n") == client.command("INCR", "n") - 1 == 1
     assert (other.command("GET", "n"), client.command("GET", "n")) == (None, "2")
@@ -178,7 +178,7 @@ def test_a_client_works_in_its_chosen_database(scene: Scene) -> None:
 def test_a_client_needs_the_right_password(tmp_path: Path) -> None:
     with running(tmp_path, password="right") as node, Proxy(node.engine.port) as proxy:
         for way in WAYS:
-            made = Scene(node, proxy, way)
+            made = ProxiedNode(node, proxy, way)
             right, wrong, none = (
                 made.client(password="right"),
                 made.client(password="wrong"),
@@ -194,7 +194,7 @@ def test_a_client_needs_the_right_password(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_blocked_call_may_outlast_the_silence_timeout(scene: Scene) -> None:
+def test_a_blocked_call_may_outlast_the_silence_timeout(scene: ProxiedNode) -> None:
     timeout = 3  # long enough to reconnect after a stall of the machine
     client, other = scene.client(timeout=timeout, silence=0.2), scene.client()
     assert client.command("BLPOP", "queue", 0.5) is None
@@ -210,7 +210,9 @@ def test_a_blocked_call_may_outlast_the_silence_timeout(scene: Scene) -> None:
             client.close()
 
 
-def test_a_read_that_outlasts_the_silence_timeout_is_sent_again_only_once(scene: Scene) -> None:
+def test_a_read_that_outlasts_the_silence_timeout_is_sent_again_only_once(
+    scene: ProxiedNode,
+) -> None:
     runs = []
 
     def do_report(node: Any, words: Any) -> str:
@@ -226,7 +228,7 @@ def test_a_read_that_outlasts_the_silence_timeout_is_sent_again_only_once(scene:
         client.command("REPORT", 1.2, timeout=0.8)
 
 
-def test_a_blocked_call_gets_an_element_whose_reply_was_lost(scene: Scene) -> None:
+def test_a_blocked_call_gets_an_element_whose_reply_was_lost(scene: ProxiedNode) -> None:
     client, other = scene.client(silence=0.5), scene.client()
     lost: list[bytes] = []
     scene.proxy.loses = lambda answer: b"only" in answer and not lost and not lost.append(answer)
@@ -242,7 +244,7 @@ def test_a_blocked_call_gets_an_element_whose_reply_was_lost(scene: Scene) -> No
 
 
 def test_a_connected_client_learns_of_new_members(
-    scene: Scene, monkeypatch: pytest.MonkeyPatch
+    scene: ProxiedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rules, "REFRESH_SECONDS", 0.0)
     client = scene.client(silence=0.5)
@@ -258,7 +260,7 @@ def test_a_connected_client_learns_of_new_members(
         client.close()
 
 
-def test_an_unreachable_member_is_skipped_or_named_in_the_error(scene: Scene) -> None:
+def test_an_unreachable_member_is_skipped_or_named_in_the_error(scene: ProxiedNode) -> None:
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))  # bound, but not listening
         nowhere = f"127.0.0.1:{silent.getsockname()[1]}"
@@ -270,7 +272,7 @@ def test_an_unreachable_member_is_skipped_or_named_in_the_error(scene: Scene) ->
             assert client.command("INCR", "n") == 1
 
 
-def test_a_client_that_is_closed_ends_its_sessions(scene: Scene) -> None:
+def test_a_client_that_is_closed_ends_its_sessions(scene: ProxiedNode) -> None:
     client = scene.client()
     with ThreadPoolExecutor(4) as pool:
         assert sorted(pool.map(lambda _: client.command("INCR", "n"), range(40))) == [*range(1, 41)]
@@ -284,7 +286,7 @@ def test_a_client_that_is_closed_ends_its_sessions(scene: Scene) -> None:
     assert len(scene.sessions()) == 1
 
 
-def test_commands_about_connections_are_refused(scene: Scene) -> None:
+def test_commands_about_connections_are_refused(scene: ProxiedNode) -> None:
     client = scene.client()
     own = {"raft.once", "raft.end", "shutdown"}
     harmless = {"acl", "ping", "echo", "latency", "readonly", "readwrite", "slowlog"}
@@ -295,7 +297,7 @@ def test_commands_about_connections_are_refused(scene: Scene) -> None:
             client.command(name)
 
 
-def test_connections_may_end_at_rest(scene: Scene) -> None:
+def test_connections_may_end_at_rest(scene: ProxiedNode) -> None:
     client = scene.client()
     for count in range(1, 6):
         assert client.command("INCR", "n") == count
@@ -303,7 +305,7 @@ def test_connections_may_end_at_rest(scene: Scene) -> None:
             assert plain.ask("CLIENT KILL TYPE normal") == 1
 
 
-def test_a_client_reads_at_its_chosen_level(scene: Scene) -> None:
+def test_a_client_reads_at_its_chosen_level(scene: ProxiedNode) -> None:
     assert scene.client(reads="max-age:500").command("GET", "n") is None
     assert scene.client(reads="local").command("GET", "n") is None
     with scene.node.client() as plain:
@@ -313,7 +315,7 @@ def test_a_client_reads_at_its_chosen_level(scene: Scene) -> None:
         scene.client(reads="fast")
 
 
-def test_threads_share_a_client(scene: Scene) -> None:
+def test_threads_share_a_client(scene: ProxiedNode) -> None:
     """The client is closed while threads use it. Each call gets a reply or an error."""
     client = scene.client()
     told: list[BaseException] = []

@@ -19,7 +19,7 @@ from pyraft_fast.client._typed import call_sender, written
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.shape import shape_of
-from tests.unit.legacy.log_runner import Bench
+from tests.unit.legacy.log_runner import LogRunner
 from tests.unit.machines.bench import machine
 
 
@@ -70,7 +70,7 @@ class Files(Machine):
 
 @pytest.fixture
 def files(tmp_path: Any) -> Iterator[Any]:
-    bench = Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Files]))
+    bench = LogRunner(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Files]))
 
     def send(words: list[Any], kind: Any) -> Future:
         assert kind.is_write

@@ -10,7 +10,7 @@ from pyraft_fast.errors import RaftException
 from tests.unit.commands.fake_node import FakeNode
 
 
-class Ear:
+class Subscriber:
     """Collects the messages that are published on a node."""
 
     def __init__(self, node: FakeNode, pattern: str = "__key*") -> None:

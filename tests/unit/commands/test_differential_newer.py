@@ -14,7 +14,7 @@ from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.redis_replies import compared, of_redis, ours
-from tests.unit.commands.subscribers import Ear, Telling, heard_of, listen
+from tests.unit.commands.subscribers import Subscriber, Telling, heard_of, listen
 
 # K is a key, F a field or member, N a number, and T a time far ahead, in milliseconds.
 FIELDS = """
@@ -84,7 +84,7 @@ def test_replies_match_those_of_a_newer_server(newer_client: Any, lines: str, se
 def test_events_of_fields_match_those_of_a_newer_server(newer_client: Any) -> None:
     node = upgraded(Telling(), newer_client)
     node.store.changes.choose_events("AE")
-    ear = Ear(node)
+    ear = Subscriber(node)
     newer_client.config_set("notify-keyspace-events", "AE")
     with newer_client.pubsub(ignore_subscribe_messages=True) as pubsub:
         listen(pubsub)

@@ -15,7 +15,7 @@ from tests.unit.commands.random_commands import FAMILIES, Command, Dealer, poppi
 from tests.unit.commands.random_data_commands import FAMILIES as MORE
 from tests.unit.commands.redis_replies import of_redis
 from tests.unit.commands.redis_versions import node_like
-from tests.unit.commands.subscribers import Ear, Telling, heard_of, listen
+from tests.unit.commands.subscribers import Subscriber, Telling, heard_of, listen
 
 CALL = "return redis.pcall(unpack(ARGV))"
 VALUE = text(dump_value(("string", "v")))
@@ -27,7 +27,7 @@ def test_notifications_match_those_of_redis(reference: Any, family: Any) -> None
     dealer, node = Dealer(3), node_like(reference, 2, Telling)
     node.clock_ms = reference.time()[0] * 1000
     node.store.changes.choose_events("AnKE")
-    ear = Ear(node)
+    ear = Subscriber(node)
     reference.flushall()
     reference.config_set("notify-keyspace-events", "AnKE")
     history: list[Command] = []
@@ -73,7 +73,7 @@ def test_notifications_of_streams_and_databases_match_those_of_redis(
 ) -> None:
     node = node_like(reference, 2, Telling)
     node.store.changes.choose_events("AnKE")
-    ear = Ear(node)
+    ear = Subscriber(node)
     reference.flushall()
     reference.config_set("notify-keyspace-events", "AnKE")
     with reference.pubsub(ignore_subscribe_messages=True) as pubsub:

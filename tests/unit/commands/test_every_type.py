@@ -15,7 +15,7 @@ from pyraft_fast._commands.types import LongList
 from pyraft_fast.errors import RaftException
 from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import FakeNode
-from tests.unit.commands.subscribers import Ear, Telling
+from tests.unit.commands.subscribers import Subscriber, Telling
 from tests.unit.commands.syntax_words import HUGE, filled
 
 TRIES = 12 if IS_LONG else 6  # for each command and type
@@ -62,7 +62,7 @@ def test_no_command_answers_with_a_python_exception(kind: str) -> None:
     node.store.agree(Agreement(LEVEL))
     node.store.changes.choose_events("AE")
     node.info.update(Footprint(node.store).info(), maxmemory=0)
-    ear = Ear(node)
+    ear = Subscriber(node)
     for name, spec in SPECS.items():
         if spec.local or name.startswith("raft."):
             continue  # they are about the node

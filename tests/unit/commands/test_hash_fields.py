@@ -23,7 +23,7 @@ from pyraft_fast._tools.data.pieces import lifetimes_of, pieces_of
 from pyraft_fast._tools.data.scratch import Scratch
 from pyraft_fast.errors import RaftException
 from tests.unit.commands.fake_node import START_MS, FakeNode, shown
-from tests.unit.commands.subscribers import Ear, Telling
+from tests.unit.commands.subscribers import Subscriber, Telling
 
 DATE_MS = START_MS + 5000
 
@@ -92,7 +92,7 @@ def test_key_goes_with_its_last_field(node: FakeNode) -> None:
     run(node, "hdel h lasting")
     run(node, "expire h 1000")
     node.store.changes.choose_events("AE")
-    ear = Ear(node)
+    ear = Subscriber(node)
     node.clock_ms = DATE_MS
     assert [run(node, line) for line in ("exists h", "type h", "get h")] == [0, "none", None]
     tick(node, 0)

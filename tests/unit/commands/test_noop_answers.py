@@ -16,7 +16,7 @@ from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import RaftException
 from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import snapshot_of
-from tests.unit.commands.subscribers import Ear, Telling
+from tests.unit.commands.subscribers import Subscriber, Telling
 from tests.unit.commands.syntax_words import filled
 
 TRIES = 400 if IS_LONG else 15  # for each command and kind of key
@@ -91,7 +91,7 @@ def test_an_answer_without_the_log_is_that_of_the_handler(name):
                 continue
 
             node.store.begin(node.store.now_ms)  # an entry removes the expired key
-            before, ear = snapshot_of(node.store), Ear(node)
+            before, ear = snapshot_of(node.store), Subscriber(node)
             handler = node.store.changes.with_events(spec, spec.function)
             assert encode(answer_of(handler, node, words), 3) == encode(answer, 3), (lines, words)
             assert (snapshot_of(node.store), ear.take()) == (before, []), (lines, words)

@@ -24,7 +24,7 @@ from tests.unit.raft.single import CONFIG, members, raft_of
 CONFIG_SMALL = CONFIG._replace(uncommitted_bytes_max=1000)
 
 
-class Bench:
+class LoneDriver:
     """The driver of node "1" in a cluster of `voters`, with a record of its outputs."""
 
     def __init__(
@@ -115,7 +115,7 @@ async def until(condition: Callable[[], object]) -> None:
     await asyncio.wait_for(wait(), 10)
 
 
-async def leading(bench: Bench) -> None:
+async def leading(bench: LoneDriver) -> None:
     await until(lambda: bench.driver.raft.is_leader)
     await until(lambda: bench.writes)
     bench.disk_done()

@@ -21,7 +21,7 @@ FOLDER = "/d"
 FULL = StorageError("cannot make a file", errno.ENOSPC)
 
 
-class World:
+class DiskModel:
     """A disk, a log and a driver, reduced to numbers: the MiB free, in the log and in snapshots."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, free: int, log: int, newest: int) -> None:
@@ -89,13 +89,13 @@ class World:
         return Stat((0, 0), (self.written if path.endswith(".tmp") else self.newest) * MIB)
 
 
-Make = Callable[[int, int, int], World]
+Make = Callable[[int, int, int], DiskModel]
 
 
 @pytest.fixture
 def make(monkeypatch: pytest.MonkeyPatch) -> Make:
-    def new(free: int, log: int, newest: int) -> World:
-        return World(monkeypatch, free, log, newest)
+    def new(free: int, log: int, newest: int) -> DiskModel:
+        return DiskModel(monkeypatch, free, log, newest)
 
     return new
 

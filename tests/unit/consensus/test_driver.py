@@ -24,7 +24,7 @@ from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.reads import LEASE_WANTED_TICKS
 from pyraft_fast._raft.work import Role
-from tests.unit.consensus.lone_driver import Bench, leading, until
+from tests.unit.consensus.lone_driver import LoneDriver, leading, until
 from tests.unit.raft.lease_holder import leased
 from tests.unit.raft.single import (
     CONFIG,
@@ -42,7 +42,7 @@ pytestmark = pytest.mark.from_source
 
 def test_a_turn_takes_what_lies_in_the_mailbox(tmp_path: Path) -> None:
     async def main() -> None:
-        bench = Bench(tmp_path, voters=1)
+        bench = LoneDriver(tmp_path, voters=1)
         await leading(bench)
         log = bench.driver.raft.log
         last = log.last
@@ -62,7 +62,7 @@ def test_a_turn_takes_what_lies_in_the_mailbox(tmp_path: Path) -> None:
 def test_a_leader_hears_once_of_entries_that_were_written_together(tmp_path: Path) -> None:
     async def main() -> None:
         patient = CONFIG._replace(election_ticks_min=1000, election_ticks_max=2000)
-        bench = Bench(tmp_path, voters=3, config=patient)
+        bench = LoneDriver(tmp_path, voters=3, config=patient)
         raft = bench.driver.raft
         for index in (1, 2, 3):
             news = {"index": index - 1, "log_term": index > 1, "entries": [entry(index, 1)]}
@@ -85,7 +85,7 @@ def test_a_leader_hears_once_of_entries_that_were_written_together(tmp_path: Pat
 
 def test_a_batch_refused_by_a_full_leader_is_sent_again_when_there_is_room(tmp_path: Path) -> None:
     async def main() -> None:
-        bench = Bench(tmp_path, voters=1)
+        bench = LoneDriver(tmp_path, voters=1)
         await leading(bench)
         before = bench.resends
         raft = bench.driver.raft
@@ -112,7 +112,7 @@ def test_a_batch_refused_and_room_made_in_one_turn_is_sent_again(tmp_path: Path)
     """The leader is never seen as full, so no role change can announce that it has room again."""
 
     async def main() -> None:
-        bench = Bench(tmp_path, voters=1)
+        bench = LoneDriver(tmp_path, voters=1)
         await leading(bench)
         before = bench.resends
         bench.propose(1, 1200)
@@ -130,7 +130,7 @@ def test_a_batch_refused_and_room_made_in_one_turn_is_sent_again(tmp_path: Path)
 def test_a_batch_refused_by_another_node_is_sent_again_less_and_less_often(tmp_path: Path) -> None:
     async def main() -> None:
         patient = CONFIG._replace(election_ticks_min=1000, election_ticks_max=2000)
-        bench = Bench(tmp_path, voters=3, config=patient)
+        bench = LoneDriver(tmp_path, voters=3, config=patient)
         caller = Caller("2", "host2:1", 2)
         refusal = Frame(FrameType.FORWARD_REFUSED, {}, memoryview(b""))
         waits: list[float] = []
@@ -154,7 +154,7 @@ def test_the_founder_of_three_does_not_serve_since_a_learner_lost_its_files(tmp_
     waiting = alone.with_added("2", "host2:1", 22).with_rejoined("2", "host2:1", 2)
 
     async def main() -> None:
-        bench = Bench(tmp_path, voters=1, membership=waiting)
+        bench = LoneDriver(tmp_path, voters=1, membership=waiting)
         raft = bench.driver.raft
         await leading(bench)
         assert bench.serves
@@ -174,7 +174,7 @@ def test_a_removed_node_reports_its_removal_only_after_its_last_entries_are_publ
     """The ring may be full, so the last entries may not be in it yet."""
 
     async def main() -> None:
-        bench = Bench(tmp_path, voters=3)
+        bench = LoneDriver(tmp_path, voters=3)
         driver_, raft = bench.driver, bench.driver.raft
         driver_.link_refused("3", Refusal(REFUSED_REMOVED, "it was removed"))
         assert raft.role is Role.REMOVED
@@ -192,7 +192,7 @@ def test_a_removed_node_reports_its_removal_only_after_its_last_entries_are_publ
 
 def test_entries_that_a_sync_commits_are_published_at_once(tmp_path: Path) -> None:
     async def main() -> None:
-        bench = Bench(tmp_path, voters=1)
+        bench = LoneDriver(tmp_path, voters=1)
         await leading(bench)
         bench.propose(1, 10)
         await until(lambda: bench.writes)
@@ -209,7 +209,7 @@ def test_committed_entries_are_published_before_the_next_write(tmp_path: Path) -
     """A loop that writes its own log blocks meanwhile, so clients would wait for both writes."""
 
     async def main() -> None:
-        bench = Bench(tmp_path, voters=3)
+        bench = LoneDriver(tmp_path, voters=3)
         raft = bench.driver.raft
         lead(raft)
         bench.propose(1, 10)
@@ -232,7 +232,7 @@ def test_a_link_that_fails_as_it_is_sent_to_has_a_turn_of_its_own(tmp_path: Path
 
     async def main() -> None:
         config = CONFIG._replace(election_ticks_min=1000, election_ticks_max=2000)
-        bench = Bench(tmp_path, voters=3, config=config)
+        bench = LoneDriver(tmp_path, voters=3, config=config)
         raft, driver_ = lead(bench.driver.raft), bench.driver
         pump = bench.publisher.pump
         await driver_.changed()
@@ -271,7 +271,7 @@ def test_behind_a_snapshot_a_tail_of_the_log_is_kept_and_more_for_live_peers(
     monkeypatch.setattr(thresholds, "tail_entries", 5)
 
     async def main() -> None:
-        bench = Bench(tmp_path, voters=1, membership=members(1, learners=1))
+        bench = LoneDriver(tmp_path, voters=1, membership=members(1, learners=1))
         bench.links.is_up.return_value = is_up
         bench.fits = {disk_space.TAIL_BYTES: fits, disk_space.TAIL_BYTES_MAX: fits_max}
         raft = bench.driver.raft
@@ -292,7 +292,7 @@ def test_behind_a_snapshot_a_tail_of_the_log_is_kept_and_more_for_live_peers(
 
 def test_a_lease_shows_while_reads_ask_for_it_and_before_anything_is_sent(tmp_path: Path) -> None:
     async def main() -> None:
-        bench = Bench(tmp_path, voters=1)
+        bench = LoneDriver(tmp_path, voters=1)
         driver_, events = bench.driver, MagicMock()
         events.attach_mock(driver_.publisher.ring.post, "post")
         events.attach_mock(driver_.publisher.pump, "pump")

@@ -83,7 +83,7 @@ class FailingWalWriter:
         return took_us
 
 
-class Run:
+class LogWriterRun:
     """One run of a log, from opening to stopping."""
 
     def __init__(self, rng: Random, folder: Path) -> None:
@@ -173,7 +173,7 @@ class Run:
                 await asyncio.sleep(0)
 
 
-def check_found(folder: Path, run: Run, is_whole: bool) -> None:
+def check_found(folder: Path, run: LogWriterRun, is_whole: bool) -> None:
     """Check that the files hold the state after the last reported job, or after a later one."""
     wal, found = Wal.open(str(folder), "n1", segment_bytes=SEGMENT_BYTES)
     entries = [
@@ -201,8 +201,8 @@ def test_submitted_writes_are_found_after_a_restart(
     monkeypatch.setattr(FailingWalWriter, "fails_at", rng.randint(1, 20) if fails else 0)
     monkeypatch.setattr(FailingWalWriter, "arrives", rng.random() < 0.3)
 
-    async def main() -> Run:
-        run = Run(rng, tmp_path)
+    async def main() -> LogWriterRun:
+        run = LogWriterRun(rng, tmp_path)
         await asyncio.wait_for(run.play(), 60)
         if rng.random() < 0.5:
             run.disk.submit(CallJob(run.wal.close, lambda: None))

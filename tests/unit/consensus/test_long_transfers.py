@@ -16,7 +16,7 @@ from tests.unit.raft.single import lead, obey, raft_of, tick
 pytestmark = pytest.mark.from_source
 
 
-class Scene:
+class LeaderWithLinks:
     """A leader of three, with counts of the bytes queued for each peer and sent to it."""
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class Scene:
 
 
 def test_a_long_message_counts_as_long_as_it_moves() -> None:
-    scene = Scene()
+    scene = LeaderWithLinks()
     scene.queued["2"] = thresholds.long_queue_bytes_min
     assert not scene.is_heard("2"), "it was only just queued"
     scene.moved["2"] += 1000
@@ -55,7 +55,7 @@ def test_a_long_message_counts_as_long_as_it_moves() -> None:
 
 
 def test_a_new_link_is_no_sign_of_life() -> None:
-    scene = Scene()
+    scene = LeaderWithLinks()
     scene.queued["2"], scene.moved["2"] = thresholds.long_queue_bytes_min, 5000
     assert not scene.is_heard("2")
     scene.moved["2"] = 0
@@ -63,7 +63,7 @@ def test_a_new_link_is_no_sign_of_life() -> None:
 
 
 def test_part_of_a_message_is_a_sign_of_life_of_that_very_node() -> None:
-    scene = Scene()
+    scene = LeaderWithLinks()
     tick(scene.raft)
     scene.transfers.on_partial(Caller("3", "host3:1", 33))
     assert scene.raft.progress["3"].contact_tick != scene.raft.ticks, "another life of it"

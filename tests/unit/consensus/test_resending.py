@@ -11,7 +11,7 @@ from pyraft_fast._consensus.resend import UNSENT_BYTES_MAX, WAIT_SECONDS, Resend
 from tests.sim.loop import HandLoop
 
 
-class Scene:
+class TimedResender:
     """A leader with `queued` bytes in flight to it, and timers that the test fires."""
 
     def __init__(self) -> None:
@@ -36,7 +36,7 @@ class Scene:
 
 
 def test_batches_are_asked_for_at_once_where_nothing_is_on_its_way() -> None:
-    scene = Scene()
+    scene = TimedResender()
     scene.queued = UNSENT_BYTES_MAX
     scene.resending.now()
     assert scene.asked == 1
@@ -44,7 +44,7 @@ def test_batches_are_asked_for_at_once_where_nothing_is_on_its_way() -> None:
 
 
 def test_a_resend_waits_until_queued_bytes_have_left() -> None:
-    scene = Scene()
+    scene = TimedResender()
     scene.queued = UNSENT_BYTES_MAX + 1
     scene.resending.now()
     scene.resending.now()
@@ -59,7 +59,7 @@ def test_a_resend_waits_until_queued_bytes_have_left() -> None:
 
 
 def test_a_new_leader_is_asked_sooner_again_and_nobody_after_the_end() -> None:
-    scene = Scene()
+    scene = TimedResender()
     for _ in range(3):
         scene.resending.later()
         scene.fire()

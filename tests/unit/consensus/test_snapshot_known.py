@@ -13,17 +13,17 @@ import pytest
 
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotOffer
 from pyraft_fast._storage.snapshot import snapshot_path
-from tests.unit.consensus.lone_driver import Bench, leading, until
+from tests.unit.consensus.lone_driver import LoneDriver, leading, until
 from tests.unit.raft.single import members
 
 pytestmark = pytest.mark.from_source
 
 
-def with_driver(folder: Path, test: Callable[[Bench], Any]) -> None:
+def with_driver(folder: Path, test: Callable[[LoneDriver], Any]) -> None:
     """Run `test` on a single node that leads and has committed its first entry."""
 
     async def main() -> None:
-        bench = Bench(folder, voters=1)
+        bench = LoneDriver(folder, voters=1)
         await leading(bench)
         await test(bench)
         bench.driver.close()
@@ -38,7 +38,7 @@ def finished(folder: Path, index: int) -> str:
     return path
 
 
-async def committed(bench: Bench, count: int) -> None:
+async def committed(bench: LoneDriver, count: int) -> None:
     """Write and commit `count` more entries."""
     log = bench.driver.raft.log
     for number in range(count):
@@ -55,7 +55,7 @@ def offer(index: int, term: int) -> SnapshotOffer:
 def test_a_snapshot_that_finishes_late_is_still_recorded(tmp_path: Path) -> None:
     """It replaces an older snapshot, which is deleted once two newer ones exist."""
 
-    async def test(bench: Bench) -> None:
+    async def test(bench: LoneDriver) -> None:
         driver = bench.driver
         await committed(bench, 6)
         term = driver.raft.term
@@ -73,7 +73,7 @@ def test_a_snapshot_that_finishes_late_is_still_recorded(tmp_path: Path) -> None
 
 
 def test_a_leader_names_none_that_it_does_not_know_to_be_committed(tmp_path: Path) -> None:
-    async def test(bench: Bench) -> None:
+    async def test(bench: LoneDriver) -> None:
         log, term = bench.driver.raft.log, bench.driver.raft.term
         bench.propose(1, 10)
         await bench.driver.changed()
@@ -89,7 +89,7 @@ def test_a_snapshot_beyond_the_end_of_the_log_is_not_recorded_yet(tmp_path: Path
     """After a restart, the log may end before what the serving side has applied. The membership at
     that index is then in the missing entries."""
 
-    async def test(bench: Bench) -> None:
+    async def test(bench: LoneDriver) -> None:
         driver, log = bench.driver, bench.driver.raft.log
         await committed(bench, 3)
         term = driver.raft.term
@@ -107,7 +107,7 @@ def test_a_snapshot_beyond_the_end_of_the_log_is_not_recorded_yet(tmp_path: Path
 def test_an_unreadable_snapshot_is_not_sent_and_a_new_one_is_requested(
     tmp_path: Path,
 ) -> None:
-    async def test(bench: Bench) -> None:
+    async def test(bench: LoneDriver) -> None:
         serving: Any = MagicMock()
         bench.driver._serving = serving
         gone = SnapshotFile(str(tmp_path / "gone"), 1, 1, 0, members(1).encode())
@@ -123,7 +123,7 @@ def test_an_unreadable_snapshot_is_not_sent_and_a_new_one_is_requested(
 def test_snapshots_of_the_same_entry_do_not_pile_up(tmp_path: Path) -> None:
     """A nightly BGSAVE of data that never change."""
 
-    async def test(bench: Bench) -> None:
+    async def test(bench: LoneDriver) -> None:
         driver = bench.driver
         index, term = driver.raft.log.commit, driver.raft.term
         for time_ms in range(1000, 7000, 1000):

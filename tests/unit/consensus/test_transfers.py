@@ -49,7 +49,7 @@ def make_file(folder: Path, index: int = INDEX, items: int = 400) -> SnapshotFil
     return SnapshotFile(path, index, TERM, 100_000, MEMBERSHIP)
 
 
-class Pair:
+class SenderAndReceiver:
     """The sender of node 1 and the receiver of node 2, joined by a link that can break.
 
     After `cut_after` chunks the link loses everything, which its ends notice some time later.
@@ -193,11 +193,13 @@ async def until(condition: Callable[[], object]) -> None:
     await asyncio.wait_for(wait(), 20)
 
 
-def run(folder: Path, test: Callable[[Pair, SnapshotFile], Coroutine[None, None, None]]) -> None:
+def run(
+    folder: Path, test: Callable[[SenderAndReceiver, SnapshotFile], Coroutine[None, None, None]]
+) -> None:
     """Run a test with a fresh pair and a snapshot of node 1."""
 
     async def main() -> None:
-        pair = Pair(folder / "n2")
+        pair = SenderAndReceiver(folder / "n2")
         try:
             await test(pair, make_file(folder / "n1"))
         finally:
@@ -214,7 +216,7 @@ def carried(chunks: list[tuple[int, int]]) -> int:
     return sum(count for _, count in chunks)
 
 
-def check_installed(pair: Pair, file: SnapshotFile) -> None:
+def check_installed(pair: SenderAndReceiver, file: SnapshotFile) -> None:
     """Check that the offered file was installed once, intact, under its name, and is alone."""
     ((offer, path),) = pair.installed
     assert offer.place == (file.index, TERM)
@@ -223,7 +225,7 @@ def check_installed(pair: Pair, file: SnapshotFile) -> None:
 
 
 def test_every_byte_is_sent_once_with_a_few_chunks_in_flight(tmp_path: Path) -> None:
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.sender.start("2", file)
         await until(lambda: pair.ends)
         assert pair.ends == [True]
@@ -237,7 +239,7 @@ def test_every_byte_is_sent_once_with_a_few_chunks_in_flight(tmp_path: Path) -> 
 
 
 def test_a_receiver_that_does_not_answer_is_sent_a_window_and_no_more(tmp_path: Path) -> None:
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.answers_max = 1  # the answer to the offer
         pair.sender.start("2", file)
         await until(lambda: len(pair.received) == CHUNKS_IN_FLIGHT_MAX)
@@ -252,7 +254,7 @@ def test_a_receiver_that_does_not_answer_is_sent_a_window_and_no_more(tmp_path: 
 
 
 def test_a_transfer_cut_in_the_middle_goes_on_where_the_receiver_is(tmp_path: Path) -> None:
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         size = size_of(file)
         pair.cut_after = 7
         pair.sender.start("2", file)
@@ -275,7 +277,7 @@ def test_a_transfer_cut_in_the_middle_goes_on_where_the_receiver_is(tmp_path: Pa
 
 
 def test_a_receiver_that_starts_again_goes_on_with_what_is_on_its_disk(tmp_path: Path) -> None:
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.cut_after = 9
         pair.sender.start("2", file)
         await pair.cut()
@@ -297,7 +299,7 @@ def test_answers_that_were_lost_with_the_receivers_link_are_given_again(
 ) -> None:
     """The sender's link stayed up, so it does not offer again, and would wait for ten seconds."""
 
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.mute_after = answers
         pair.sender.start("2", file)
         await until(lambda: pair.answers > answers and len(pair.states) == answers)
@@ -320,7 +322,7 @@ def test_answers_that_were_lost_with_the_receivers_link_are_given_again(
 def test_another_snapshot_begins_at_its_beginning(tmp_path: Path) -> None:
     """Chunks received for an older snapshot are not reused."""
 
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.cut_after = 5
         pair.sender.start("2", file)
         await pair.cut()
@@ -340,7 +342,7 @@ def test_another_snapshot_begins_at_its_beginning(tmp_path: Path) -> None:
 def test_a_chunk_that_does_not_match_its_checksum_is_refused_and_asked_for_again(
     tmp_path: Path,
 ) -> None:
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         def spoil(frame: bytearray) -> None:
             if len(pair.sent) == 6:
                 frame[-1] ^= 1
@@ -365,7 +367,7 @@ def test_a_chunk_that_does_not_match_its_checksum_is_refused_and_asked_for_again
 def test_a_file_that_rotted_where_it_lay_is_never_installed(tmp_path: Path) -> None:
     """Each chunk matches what was read, but the whole does not match what was written."""
 
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         path = Path(file.path)
         good = path.read_bytes()
         rotten = bytearray(good)
@@ -412,7 +414,7 @@ def test_a_receiver_that_verifies_a_large_file_is_not_taken_for_silent(
 ) -> None:
     began, may_end = held_check(monkeypatch)
 
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.sender.start("2", file)
         await until(began.is_set)
         all_of_it = ("more", size_of(file))
@@ -440,7 +442,7 @@ def test_a_snapshot_that_is_offered_again_during_verification_is_not_sent_again(
 ) -> None:
     began, may_end = held_check(monkeypatch)
 
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.sender.start("2", file)
         await until(began.is_set)
         pair.sender.link_up("2")
@@ -459,7 +461,7 @@ def test_a_snapshot_that_is_offered_again_during_verification_is_not_sent_again(
 
 
 def test_an_offer_without_a_membership_is_refused_before_anything_is_sent(tmp_path: Path) -> None:
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         offer = {"index": INDEX, "term": TERM, "time_ms": 1, "total_bytes": 9}
         for membership in (b"", b"\xc1", MEMBERSHIP[:-1]):
             with pytest.raises(ProtocolError):
@@ -472,7 +474,7 @@ def test_an_offer_without_a_membership_is_refused_before_anything_is_sent(tmp_pa
 def test_a_file_that_gets_shorter_ends_its_transfer(tmp_path: Path) -> None:
     """It ends with a log line that names the file, instead of hanging or retrying forever."""
 
-    async def test(pair: Pair, file: SnapshotFile) -> None:
+    async def test(pair: SenderAndReceiver, file: SnapshotFile) -> None:
         pair.answers_max = 3
         pair.sender.start("2", file)
         await until(lambda: len(pair.held) == CHUNKS_IN_FLIGHT_MAX)

@@ -12,7 +12,7 @@ import pytest
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import loader
 from tests.support.samples import IS_LONG
-from tests.unit.ipc.world import World
+from tests.unit.ipc.world import ProcessPair
 
 pytestmark = pytest.mark.from_source
 
@@ -36,7 +36,7 @@ def kept(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_nothing_is_lost_between_the_two_processes(first: int) -> None:
     for seed in range(first, first + PER_TEST):
         try:
-            World(seed).run()
+            ProcessPair(seed).run()
         except BaseException as error:
             error.args = (f"seed {seed}: {error}",)
             raise

@@ -23,8 +23,8 @@ REST_STEPS_MAX = 200_000  # until both sides sleep
 SETTINGS: Any = SimpleNamespace(ring_bytes=0, for_consensus=dict)
 
 
-class World:
-    """One run."""
+class ProcessPair:
+    """The serving process and the consensus process of one node, for one seed."""
 
     def __init__(self, seed: int) -> None:
         self.rng = rng = Random(seed)

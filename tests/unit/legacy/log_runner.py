@@ -11,7 +11,7 @@ from pyraft_fast._commands.state.agreement import Agreement, unpinned
 NOW_MS = 1_800_000_000_000
 
 
-class Bench:
+class LogRunner:
     """A node that never starts, and runs commands as if they were log entries.
 
     With `is_called`, it runs the function in the handler table, as scripts do, instead of the one

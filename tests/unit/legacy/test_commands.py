@@ -12,17 +12,17 @@ from pyraft_fast import Machine, RaftNode, read, write
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion
-from tests.unit.legacy.log_runner import NOW_MS, Bench
+from tests.unit.legacy.log_runner import NOW_MS, LogRunner
 from tests.unit.machines.orders import Orders, SoldOut, Stock
 
 
 @pytest.fixture(params=[False, True], ids=["log", "call"])
-def run(tmp_path: Any, request: pytest.FixtureRequest) -> Iterator[Bench]:
+def run(tmp_path: Any, request: pytest.FixtureRequest) -> Iterator[LogRunner]:
     node = RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Orders, Stock])
-    yield Bench(node, request.param)
+    yield LogRunner(node, request.param)
 
 
-def test_a_command_that_finds_nothing_lets_its_caller_wait(run: Bench) -> None:
+def test_a_command_that_finds_nothing_lets_its_caller_wait(run: LogRunner) -> None:
     nothing = run("stock.take_one", "5")
     assert isinstance(nothing, Wait)
     assert nothing.seconds == 5
@@ -30,7 +30,7 @@ def test_a_command_that_finds_nothing_lets_its_caller_wait(run: Bench) -> None:
     assert run("stock.take_one") == "pen"
 
 
-def test_a_caller_waits_for_what_its_command_has_looked_at(run: Bench) -> None:
+def test_a_caller_waits_for_what_its_command_has_looked_at(run: LogRunner) -> None:
     run("stock.put", "pen", "1")
     nothing = run("stock.await_some", "ink", "5")
     assert isinstance(nothing, Wait)
@@ -43,7 +43,7 @@ def test_a_caller_waits_for_what_its_command_has_looked_at(run: Bench) -> None:
     assert run("stock.await_some", "ink", "5") == 1
 
 
-def test_a_new_end_is_no_change_and_belongs_to_its_command_alone(run: Bench) -> None:
+def test_a_new_end_is_no_change_and_belongs_to_its_command_alone(run: LogRunner) -> None:
     run("stock.put", "pen", "1")
     run("stock.put", "ink", "1")
     nothing = run("stock.await_some", "pen", "5", "2")
@@ -84,7 +84,7 @@ def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
         def get(self, item: str) -> float:
             return self.euros[item]
 
-    run = Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Prices]))
+    run = LogRunner(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Prices]))
     stated = declared(run.node.get_handler_func("prices.set")).stated
     assert stated is not None
     assert stated.number == 2
@@ -98,7 +98,7 @@ def test_at_level_2_the_first_write_migrates(tmp_path: Any) -> None:
     assert run.state() == {"prices": {"@version": 2}, "prices.euros": {"pen": 2.5, "ink": 4.5}}
 
 
-def test_words_become_values_and_answers_become_words(run: Bench) -> None:
+def test_words_become_values_and_answers_become_words(run: LogRunner) -> None:
     assert run("orders.add", "a", "pen", "3", "red", "blue") == 1
     assert run("orders.add", "a", "pen", "3") == 0
     at = datetime.fromtimestamp((NOW_MS + 1) / 1000, timezone.utc).isoformat()
@@ -110,7 +110,7 @@ def test_words_become_values_and_answers_become_words(run: Bench) -> None:
     assert run("orders.count") == (1, 0, ["a"])
 
 
-def test_an_exception_leaves_nothing_half_done(run: Bench) -> None:
+def test_an_exception_leaves_nothing_half_done(run: LogRunner) -> None:
     run("orders.add", "a", "pen", "3")
     before = run.state()
     with pytest.raises(SoldOut, match="no 3 of pen"):

@@ -25,7 +25,10 @@ def machine(fields: dict[str, Any], body: Any = (), **options: Any) -> Any:
 
 
 class Bench:
-    """With `before`, it starts with that bench's data, as after a restart."""
+    """A node that never starts. Call it with a function to run that on its first machine.
+
+    With `before`, it starts with that bench's data, as after a restart.
+    """
 
     def __init__(self, *kinds: Any, before: Bench | None = None, level: int = LEVEL) -> None:
         worker = MergedWorker(None, BuiltIn())

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.platform import LINUX_ONLY
-from tests.support.wal_writer import Bench
+from tests.support.wal_writer import WriterWithFile
 
 BLOCK = 4096
 AT_FDCWD = -100
@@ -25,7 +25,7 @@ STATX_DIOALIGN = 0x2000
 FILE_BYTES = 1 << 20
 
 
-class Log(Bench):
+class Log(WriterWithFile):
     """A WAL writer, and a zero-filled file that is written from the start."""
 
     def __init__(self, folder: Path) -> None:

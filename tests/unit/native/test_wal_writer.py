@@ -16,18 +16,18 @@ import pytest
 from pyraft_fast._native._system import clear, make_wakeup
 from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast.errors import InvariantError
-from tests.support.wal_writer import Bench
+from tests.support.wal_writer import WriterWithFile
 
 
 @pytest.fixture
-def bench(tmp_path: Path) -> Iterator[Bench]:
-    made = Bench(tmp_path)
+def bench(tmp_path: Path) -> Iterator[WriterWithFile]:
+    made = WriterWithFile(tmp_path)
     yield made
     made.close()
 
 
 @pytest.mark.parametrize("synced", [True, False])
-def test_written_bytes_reach_the_file(bench: Bench, synced: bool) -> None:
+def test_written_bytes_reach_the_file(bench: WriterWithFile, synced: bool) -> None:
     expected = bytearray()
     for number in range(50):
         data = bytes([number]) * (1 + 97 * number)
@@ -40,7 +40,7 @@ def test_written_bytes_reach_the_file(bench: Bench, synced: bool) -> None:
 
 
 @pytest.mark.parametrize("synced", [True, False])
-def test_the_caller_and_the_thread_take_turns(bench: Bench, synced: bool) -> None:
+def test_the_caller_and_the_thread_take_turns(bench: WriterWithFile, synced: bool) -> None:
     expected = bytearray()
     for number in range(60):
         data = bytes([number]) * (1 + 97 * number)
@@ -50,7 +50,7 @@ def test_the_caller_and_the_thread_take_turns(bench: Bench, synced: bool) -> Non
     assert bench.path.read_bytes() == expected
 
 
-def test_a_failed_write_of_the_caller_is_told_when_it_is_taken(bench: Bench) -> None:
+def test_a_failed_write_of_the_caller_is_told_when_it_is_taken(bench: WriterWithFile) -> None:
     with pytest.raises(OSError) as caught:
         bench.write_here(b"x", fd=bench.wakeup + 10_000)
     assert caught.value.errno == errno.EBADF
@@ -58,7 +58,7 @@ def test_a_failed_write_of_the_caller_is_told_when_it_is_taken(bench: Bench) -> 
     assert bench.path.read_bytes() == b"good"
 
 
-def test_the_caller_writes_only_when_nothing_is_under_way_or_untaken(bench: Bench) -> None:
+def test_the_caller_writes_only_when_nothing_is_under_way_or_untaken(bench: WriterWithFile) -> None:
     bench.writer.write_here(bench.fd, b"a", 0, False)
     for write in (bench.writer.write, bench.writer.write_here):
         with pytest.raises(InvariantError):
@@ -67,18 +67,18 @@ def test_the_caller_writes_only_when_nothing_is_under_way_or_untaken(bench: Benc
     assert bench.path.read_bytes() == b"a"
 
 
-def test_a_large_write_is_whole(bench: Bench) -> None:
+def test_a_large_write_is_whole(bench: WriterWithFile) -> None:
     data = os.urandom(1 << 20) * 24
     bench.write(data, 4096)
     assert bench.path.read_bytes() == bytes(4096) + data
 
 
-def test_nothing_to_write_is_done_at_once(bench: Bench) -> None:
+def test_nothing_to_write_is_done_at_once(bench: WriterWithFile) -> None:
     bench.write(b"")
     assert bench.path.read_bytes() == b""
 
 
-def test_a_failed_write_gives_the_reason_and_the_writer_continues(bench: Bench) -> None:
+def test_a_failed_write_gives_the_reason_and_the_writer_continues(bench: WriterWithFile) -> None:
     for synced in (True, False):
         with pytest.raises(OSError) as caught:
             bench.write(b"x", 0, synced, fd=bench.wakeup + 10_000)
@@ -87,7 +87,7 @@ def test_a_failed_write_gives_the_reason_and_the_writer_continues(bench: Bench) 
     assert bench.path.read_bytes() == b"good"
 
 
-def test_a_full_disk_is_reported(bench: Bench) -> None:
+def test_a_full_disk_is_reported(bench: WriterWithFile) -> None:
     full = os.open("/dev/full", os.O_WRONLY)
     try:
         with pytest.raises(OSError) as caught:
@@ -124,7 +124,7 @@ for synced in (True, False):
     assert ran.stdout.split() == 2 * [str(errno.EFBIG), "10000"], ran.stderr
 
 
-def test_a_file_without_synced_writes_falls_back_to_fdatasync(bench: Bench) -> None:
+def test_a_file_without_synced_writes_falls_back_to_fdatasync(bench: WriterWithFile) -> None:
     """This file does not support RWF_DSYNC. The write succeeds, and then fdatasync fails."""
     path = Path("/proc/self/oom_score_adj")
     before = path.read_text().encode()
@@ -140,7 +140,7 @@ def test_a_file_without_synced_writes_falls_back_to_fdatasync(bench: Bench) -> N
     assert bench.path.read_bytes() == b"good"
 
 
-def test_only_one_write_runs_at_a_time(bench: Bench) -> None:
+def test_only_one_write_runs_at_a_time(bench: WriterWithFile) -> None:
     bench.writer.write(bench.fd, b"a", 0, False)
     with pytest.raises(InvariantError, match="one write at a time"):
         bench.writer.write(bench.fd, b"b", 0, False)
@@ -154,7 +154,7 @@ def test_only_one_write_runs_at_a_time(bench: Bench) -> None:
 
 
 def test_stop_finishes_the_write_under_way(tmp_path: Path) -> None:
-    made = Bench(tmp_path)
+    made = WriterWithFile(tmp_path)
     made.writer.write(made.fd, b"z" * 5_000_000, 0, True)
     assert made.writer.stop(20)
     assert made.path.read_bytes() == b"z" * 5_000_000
@@ -164,7 +164,7 @@ def test_stop_finishes_the_write_under_way(tmp_path: Path) -> None:
 
 def test_signals_are_left_to_the_other_threads(tmp_path: Path) -> None:
     before = set(os.listdir("/proc/self/task"))
-    made = Bench(tmp_path)
+    made = WriterWithFile(tmp_path)
     (thread,) = set(os.listdir("/proc/self/task")) - before
     with open(f"/proc/self/task/{thread}/status") as status:
         lines = dict(line.split(":", 1) for line in status if ":" in line)

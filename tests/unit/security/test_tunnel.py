@@ -51,7 +51,7 @@ class Echo(asyncio.BufferedProtocol):
         self.ends.append(error)
 
 
-class World:
+class TlsPort:
     """A port that speaks TLS, on either kind of loop."""
 
     def __init__(self, folder: Path) -> None:
@@ -99,14 +99,14 @@ class World:
         await until(lambda: len(self.failures) + len(self.echo.ends) == self.accepted)
 
 
-Runs = Callable[[World, Coroutine[Any, Any, None]], None]
+Runs = Callable[[TlsPort, Coroutine[Any, Any, None]], None]
 
 
 @pytest.fixture(params=[asyncio.new_event_loop, new_loop], ids=["asyncio", "ours"])
 def runs(request: pytest.FixtureRequest) -> Any:
     loop = request.param()
 
-    def run(world: World, work: Coroutine[Any, Any, None]) -> None:
+    def run(world: TlsPort, work: Coroutine[Any, Any, None]) -> None:
         async def whole() -> None:
             try:
                 await asyncio.wait_for(work, WAIT_SECONDS)
@@ -127,7 +127,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 def test_data_pass_both_ways_and_a_half_close_is_answered(runs: Runs, tmp_path: Path) -> None:
-    world = World(tmp_path)
+    world = TlsPort(tmp_path)
     sent = bytes(range(256)) * 4000
 
     async def test() -> None:
@@ -146,7 +146,7 @@ def test_data_pass_both_ways_and_a_half_close_is_answered(runs: Runs, tmp_path: 
 
 
 def test_a_paused_reader_gets_all_data_when_it_resumes(runs: Runs, tmp_path: Path) -> None:
-    world = World(tmp_path)
+    world = TlsPort(tmp_path)
     world.echo = Echo(stops_at=10_000)
 
     async def test() -> None:
@@ -166,7 +166,7 @@ def test_a_paused_reader_gets_all_data_when_it_resumes(runs: Runs, tmp_path: Pat
 
 
 def test_silent_strangers_have_to_go_and_others_get_in(runs: Runs, tmp_path: Path) -> None:
-    world = World(tmp_path)
+    world = TlsPort(tmp_path)
 
     async def test() -> None:
         await world.serve(connections_max=4, seconds=0.5)
@@ -190,7 +190,7 @@ def test_silent_strangers_have_to_go_and_others_get_in(runs: Runs, tmp_path: Pat
 
 
 def test_nonsense_ends_its_own_connection(runs: Runs, tmp_path: Path) -> None:
-    world = World(tmp_path)
+    world = TlsPort(tmp_path)
 
     async def test() -> None:
         await world.serve()

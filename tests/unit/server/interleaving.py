@@ -1,8 +1,8 @@
 """Runs one node through a random order of everything that can happen to it, and checks it.
 
-`Scene` has a real `NodeService` with its sockets, driven by hand (`by_hand`, `late_consensus`), and
-clients that record each command, its timing and its reply. `judge` compares those records with a
-model of the log (`log_model`).
+`InterleavedNode` has a real `NodeService` with its sockets, driven by hand (`by_hand`,
+`late_consensus`), and clients that record each command, its timing and its reply. `judge` compares
+those records with a model of the log (`log_model`).
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Once(Future):
         return super().set(value)
 
 
-class Scene:
+class InterleavedNode:
     """A node, its cluster and its clients."""
 
     def __init__(self, seed: int, folder: Path, patch: pytest.MonkeyPatch) -> None:
@@ -335,12 +335,12 @@ class Scene:
 # Invariants
 
 
-def all_ops(scene: Scene) -> list[Op]:
+def all_ops(scene: InterleavedNode) -> list[Op]:
     clients = [*scene.clients, *scene.forsaken]
     return [op for client in clients for op in client.ops] + [op for op, _ in scene.calls]
 
 
-def judge(scene: Scene) -> None:
+def judge(scene: InterleavedNode) -> None:
     """Check every command against its reply."""
     model = scene.log.model
     effects: dict[str, list[Any]] = {}
@@ -370,7 +370,7 @@ def judge(scene: Scene) -> None:
             judge_together(ops, effects)
 
 
-def judge_value(scene: Scene, op: Op) -> None:
+def judge_value(scene: InterleavedNode, op: Op) -> None:
     """Check a read, or a write without a token, against the values that its key had meanwhile."""
     model, (name, key) = scene.log.model, op.words[:2]
     if name in ("client",):
@@ -394,7 +394,7 @@ def judge_value(scene: Scene, op: Op) -> None:
     assert op.reply in [expected[name](value) for value in values], (op, values)
 
 
-def judge_unique(scene: Scene) -> None:
+def judge_unique(scene: InterleavedNode) -> None:
     """Check that no two commands got the same counter value or list element."""
     seen: set[tuple[str, Any]] = set()
     for op in all_ops(scene):
@@ -404,7 +404,7 @@ def judge_unique(scene: Scene) -> None:
             seen.add((op.words[1], op.reply))
 
 
-def judge_order(scene: Scene, client: Client, effects: dict[str, list[Any]]) -> None:
+def judge_order(scene: InterleavedNode, client: Client, effects: dict[str, list[Any]]) -> None:
     """Check that a connection's commands took effect in order, and that it read its own writes."""
     low = 0
     reads: list[Op] = []
@@ -435,7 +435,7 @@ def judge_together(ops: list[Op], effects: dict[str, list[Any]]) -> None:
     assert len(begins) <= 1, (ops, begins)
 
 
-def judge_time(scene: Scene) -> None:
+def judge_time(scene: InterleavedNode) -> None:
     """Check that the remaining clients and all calls were answered in time after any progress."""
     for client in scene.clients:
         before = 0.0

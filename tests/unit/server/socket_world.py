@@ -28,7 +28,7 @@ class Recorder(asyncio.Protocol):
         self.lost = True
 
 
-class World:
+class DrivenLoop:
     """A loop that runs only while a test waits for something."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -53,10 +53,10 @@ class World:
 
 
 @contextmanager
-def world_on(new_loop: Callable[[], asyncio.AbstractEventLoop]) -> Iterator[World]:
-    """Yield a World, then close its loop and sockets."""
+def world_on(new_loop: Callable[[], asyncio.AbstractEventLoop]) -> Iterator[DrivenLoop]:
+    """Yield a DrivenLoop, then close its loop and sockets."""
     loop = new_loop()
-    world = World(loop)
+    world = DrivenLoop(loop)
     try:
         yield world
     finally:

@@ -55,7 +55,7 @@ class Other(Machine):
         self.values[name] = value
 
 
-class World:
+class FeedNode:
     """A node that never starts, and runs each command as its own log entry."""
 
     def __init__(self, folder: Path) -> None:
@@ -92,11 +92,11 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
-    yield World(tmp_path)
+def world(tmp_path: Path) -> Iterator[FeedNode]:
+    yield FeedNode(tmp_path)
 
 
-def rest(changes: Changes, world: World) -> list[Change]:
+def rest(changes: Changes, world: FeedNode) -> list[Change]:
     """All changes that are available now."""
     world.feed.has_ended = True
     found = list(changes)
@@ -117,7 +117,7 @@ def add(state: dict[str, Any], change: Change) -> dict[str, Any]:
     return state
 
 
-def test_a_reader_gets_the_state_and_then_each_change(world: World) -> None:
+def test_a_reader_gets_the_state_and_then_each_change(world: FeedNode) -> None:
     world("flags.set", "a", "1", "2")
     changes = world.changes()
     first = next(changes)
@@ -138,7 +138,7 @@ def test_a_reader_gets_the_state_and_then_each_change(world: World) -> None:
     assert [c.position[1:] for c in found] == [(entry, 1), (entry, 2), (entry, 3), (entry + 2, 1)]
 
 
-def test_the_expiry_of_an_item_is_a_change(world: World) -> None:
+def test_the_expiry_of_an_item_is_a_change(world: FeedNode) -> None:
     world("flags.set", "a")
     world("flags.set", "b")
     changes = world.changes()
@@ -154,7 +154,7 @@ def test_the_expiry_of_an_item_is_a_change(world: World) -> None:
     assert state == world.state()
 
 
-def test_a_position_goes_on_where_it_stopped(world: World) -> None:
+def test_a_position_goes_on_where_it_stopped(world: FeedNode) -> None:
     next(world.changes())
     for number in range(5):
         world("flags.set", "a", number)
@@ -170,7 +170,7 @@ def test_a_position_goes_on_where_it_stopped(world: World) -> None:
             read_position(wrong)  # type: ignore[arg-type]
 
 
-def test_a_node_that_is_behind_repeats_nothing(world: World) -> None:
+def test_a_node_that_is_behind_repeats_nothing(world: FeedNode) -> None:
     """The reader comes from another node, which has applied more."""
     next(world.changes())
     world("flags.set", "a")
@@ -185,7 +185,7 @@ def test_a_node_that_is_behind_repeats_nothing(world: World) -> None:
 
 
 def test_readers_of_any_pace_come_to_the_same_state(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: FeedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feeds, "FEED_CHANGES_MAX", 20)
     rng = random.Random(7)
@@ -222,7 +222,7 @@ def test_readers_of_any_pace_come_to_the_same_state(
     assert wholes[-1] >= 3
 
 
-def test_values_are_bounded_too(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_values_are_bounded_too(world: FeedNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(feeds, "FEED_BYTES_MAX", 1000)
     changes = world.changes()
     next(changes)
@@ -233,7 +233,7 @@ def test_values_are_bounded_too(world: World, monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_a_backlog_keeps_what_its_reader_has_yet_to_read(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: FeedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feeds, "FEED_CHANGES_MAX", 5)
     roomy, tight = (
@@ -259,7 +259,7 @@ def test_a_backlog_keeps_what_its_reader_has_yet_to_read(
     assert len(world.feed._buffer) == 5
 
 
-def test_data_from_elsewhere_are_a_change_of_everything(world: World) -> None:
+def test_data_from_elsewhere_are_a_change_of_everything(world: FeedNode) -> None:
     world("flags.set", "a")
     changes = world.changes()
     next(changes)
@@ -289,7 +289,7 @@ def test_a_state_of_an_earlier_version_is_reported_in_the_current_one(tmp_path: 
                 self.lists[key] = [name]
             self.names.clear()
 
-    world = World(tmp_path)
+    world = FeedNode(tmp_path)
     world.node.machines.add(Lists)
     stated = declared(world.node.get_handler_func("names.put")).stated  # type: ignore[arg-type]
     assert stated is not None
@@ -303,13 +303,13 @@ def test_a_state_of_an_earlier_version_is_reported_in_the_current_one(tmp_path: 
     assert {(c.field, c.key) for c in changed} == {("lists", "a"), ("lists", "b"), ("names", "a")}
 
 
-def test_the_feed_records_nothing_without_readers(world: World) -> None:
+def test_the_feed_records_nothing_without_readers(world: FeedNode) -> None:
     world("flags.set", "a")
     assert world.node.machines._transaction.feed is None
     assert not world.feed._buffer
 
 
-def test_readers_wait_and_end_with_the_node(world: World) -> None:
+def test_readers_wait_and_end_with_the_node(world: FeedNode) -> None:
     found: list[Change] = []
     begun = threading.Event()
 
@@ -326,7 +326,7 @@ def test_readers_wait_and_end_with_the_node(world: World) -> None:
         threading.Thread(target=follow),
         threading.Thread(target=lambda: seen.append(asyncio.run(follow_too()))),
     ]
-    # An engine runs one read at a time. `World.read` has no lock, so the readers start in turn.
+    # An engine runs one read at a time. `FeedNode.read` has no lock, so the readers start in turn.
     threads[0].start()
     assert begun.wait(30)
     threads[1].start()
@@ -343,7 +343,7 @@ def test_readers_wait_and_end_with_the_node(world: World) -> None:
     assert not world.feed._waiting
 
 
-def test_a_reader_may_resume_after_a_timeout(world: World) -> None:
+def test_a_reader_may_resume_after_a_timeout(world: FeedNode) -> None:
     async def follow() -> None:
         changes = world.changes()
         await anext(changes)
@@ -358,11 +358,11 @@ def test_a_reader_may_resume_after_a_timeout(world: World) -> None:
     asyncio.run(follow())
 
 
-def lazy_state(world: World) -> Any:
+def lazy_state(world: FeedNode) -> Any:
     return next(Changes(world.node.machines, Flags, world.read, None, is_lazy=True)).value
 
 
-def test_a_lazy_state_equals_the_plain_one_and_stays_as_it_was(world: World) -> None:
+def test_a_lazy_state_equals_the_plain_one_and_stays_as_it_was(world: FeedNode) -> None:
     world("flags.set", "a", "1")
     lazy, plain = lazy_state(world), world.state()
     world("flags.set", "a", "2", "3")
@@ -375,7 +375,7 @@ def test_a_lazy_state_equals_the_plain_one_and_stays_as_it_was(world: World) -> 
     assert lazy_state(world)["flags"] == {}
 
 
-def test_readers_cannot_change_what_others_see(world: World) -> None:
+def test_readers_cannot_change_what_others_see(world: FeedNode) -> None:
     world("flags.set", "a", "1")
     lazy, plain = lazy_state(world), world.state()
     lazy["flags"]["a"].append(2)
@@ -384,7 +384,7 @@ def test_readers_cannot_change_what_others_see(world: World) -> None:
     assert lazy == world.state() == {"flags": {"a": [1]}, "by_number": {1: True}, "writes": 1}
 
 
-def test_further_lazy_readers_take_no_memory_per_item(world: World) -> None:
+def test_further_lazy_readers_take_no_memory_per_item(world: FeedNode) -> None:
     for number in range(5000):
         world("flags.set", str(number), "1")
     states = [lazy_state(world)]
@@ -398,7 +398,7 @@ def test_further_lazy_readers_take_no_memory_per_item(world: World) -> None:
     assert [len(state["flags"]) for state in states] == [5000] * 5
 
 
-def test_a_reader_can_follow_one_dict(world: World) -> None:
+def test_a_reader_can_follow_one_dict(world: FeedNode) -> None:
     world("flags.set", "a", "1")
     flags = world.changes().of(lambda state: state.flags)
     found = [next(flags)]

@@ -15,11 +15,11 @@ import uvloop
 
 from pyraft_fast._server.clients import acceptor
 from pyraft_fast._server.clients.acceptor import ClientPort
-from tests.unit.server.socket_world import Recorder, World, world_on
+from tests.unit.server.socket_world import DrivenLoop, Recorder, world_on
 
 
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
-def world(request: pytest.FixtureRequest) -> Iterator[World]:
+def world(request: pytest.FixtureRequest) -> Iterator[DrivenLoop]:
     with world_on(request.param) as world:
         yield world
 
@@ -27,7 +27,7 @@ def world(request: pytest.FixtureRequest) -> Iterator[World]:
 class Port:
     """A client port, the protocols that it created, and its address."""
 
-    def __init__(self, world: World, listener: Any) -> None:
+    def __init__(self, world: DrivenLoop, listener: Any) -> None:
         self.world = world
         self.listener = listener
         self.where = listener.getsockname()
@@ -71,13 +71,13 @@ class Listener:
 
 
 @pytest.fixture
-def port(world: World) -> Iterator[Port]:
+def port(world: DrivenLoop) -> Iterator[Port]:
     port = Port(world, socket.create_server(("127.0.0.1", 0)))
     yield port
     port.port.close()
 
 
-def test_connected_clients_stay_when_the_listener_closes(world: World, port: Port) -> None:
+def test_connected_clients_stay_when_the_listener_closes(world: DrivenLoop, port: Port) -> None:
     clients = [port.connect() for _ in range(100)]
     assert all(port.serves(client) for client in clients)
     option = port.made[0].transport.get_extra_info("socket").getsockopt
@@ -95,7 +95,7 @@ def test_connected_clients_stay_when_the_listener_closes(world: World, port: Por
     assert clients[7].recv(1) == b""
 
 
-def test_a_connection_that_died_in_the_queue_is_passed_over(world: World) -> None:
+def test_a_connection_that_died_in_the_queue_is_passed_over(world: DrivenLoop) -> None:
     listener = Listener(socket.create_server(("127.0.0.1", 0)), [errno.ECONNABORTED, errno.EPROTO])
     port = Port(world, listener)
     assert port.serves(port.connect())
@@ -103,7 +103,7 @@ def test_a_connection_that_died_in_the_queue_is_passed_over(world: World) -> Non
 
 
 def test_without_descriptors_nobody_comes_in_for_a_while(
-    world: World, port: Port, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    world: DrivenLoop, port: Port, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(acceptor, "PAUSE_SECONDS", 0.01)
     waits: list[Any] = []
@@ -139,7 +139,7 @@ def test_without_descriptors_nobody_comes_in_for_a_while(
     assert lines == ["cannot accept more clients for now: Too many open files"]
 
 
-def test_closing_ends_a_pause(world: World) -> None:
+def test_closing_ends_a_pause(world: DrivenLoop) -> None:
     listener = Listener(socket.create_server(("127.0.0.1", 0)), [errno.ENFILE])
     port = Port(world, listener)
     port.connect()
@@ -149,7 +149,7 @@ def test_closing_ends_a_pause(world: World) -> None:
     assert listener.fileno() == -1 and not port.made
 
 
-def test_closing_ends_a_connection_that_was_just_accepted(world: World, port: Port) -> None:
+def test_closing_ends_a_connection_that_was_just_accepted(world: DrivenLoop, port: Port) -> None:
     client = port.connect()
     port.port._accept()
     port.port.close()
@@ -158,7 +158,7 @@ def test_closing_ends_a_connection_that_was_just_accepted(world: World, port: Po
 
 
 def test_a_connection_is_closed_if_its_setup_fails(
-    world: World, port: Port, caplog: pytest.LogCaptureFixture
+    world: DrivenLoop, port: Port, caplog: pytest.LogCaptureFixture
 ) -> None:
     def fail() -> Any:
         raise MemoryError

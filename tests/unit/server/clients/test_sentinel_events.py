@@ -10,7 +10,7 @@ from pyraft_fast._server.link.members import MemberInfo
 ONE, TWO, THREE = (MemberInfo(str(n), f"127.0.0.1:50{n}0", n, "voter") for n in (1, 2, 3))
 
 
-class Ear:
+class EventSubscriber:
     def __init__(self) -> None:
         self.heard: list[tuple[str, str]] = []
 
@@ -33,7 +33,7 @@ def seconds(node: SentinelEvents, count: int) -> None:
 
 
 def test_a_node_publishes_the_events_that_sentinel_clients_wait_for() -> None:
-    channels, ear = Channels(), Ear()
+    channels, ear = Channels(), EventSubscriber()
     channels.join(ear, PATTERN, "*")
     node = SentinelEvents(channels, "1", "mymaster", has_clients=lambda: True)
     node.update_members([ONE, TWO])

@@ -38,15 +38,15 @@ LINES = [
 VARYING = re.compile(rb"^[:$]\d+|^\d+\.\d+\.\d+")
 
 
-class Ear(Client):
+class RawClient(Client):
     """A client that returns all bytes received up to the reply to its own PING."""
 
     count = 0
 
     def heard(self) -> list[bytes]:
-        Ear.count += 1
-        self.send(f"PING end-{Ear.count}")
-        end, lines = b"end-%d\r\n" % Ear.count, [b""]
+        RawClient.count += 1
+        self.send(f"PING end-{RawClient.count}")
+        end, lines = b"end-%d\r\n" % RawClient.count, [b""]
         while lines[-1] != end:
             lines.append(self.file.readline())
             assert lines[-1], lines
@@ -54,7 +54,7 @@ class Ear(Client):
         return lines[:-1] if lines[-1:] == [b"*2\r\n"] else lines
 
 
-def told(ears: list[Ear], who: int, line: str) -> list[list[bytes]]:
+def told(ears: list[RawClient], who: int, line: str) -> list[list[bytes]]:
     """Send a line from one client, and return what each receives. Lists of names are sorted."""
     ears[who].send(line)
     heard = [ears[who].heard(), *(ear.heard() for ear in ears if ear is not ears[who])]
@@ -131,10 +131,10 @@ def test_subscribers_get_the_same_replies_as_from_redis(
     if is_only_member:
         set_members(log, VOTER)
     with running(tmp_path, log) as node, contextlib.ExitStack() as clients:
-        ours = [clients.enter_context(Ear(node.engine.port)) for _ in range(4)]
+        ours = [clients.enter_context(RawClient(node.engine.port)) for _ in range(4)]
         for _ in range(100):  # frequent messages skip the log where they can
             ours[0].ask("PUBLISH a early", "SPUBLISH a early")
-        theirs = [clients.enter_context(Ear(port)) for _ in range(4)]
+        theirs = [clients.enter_context(RawClient(port)) for _ in range(4)]
         for _ in range(400):
             who, line = rng.randrange(4), rng.choice(LINES)
             wanted, found = told(theirs, who, line), told(ours, who, line)

@@ -22,7 +22,7 @@ from tests.unit.server.reads.leases import NO_LEADER, Clock, info, show_lease
 FOR_LONG_MS = 1_000_000
 
 
-class Bench:
+class LeaderWithLease:
     """A leader with a lease and a clock that stands still. Its command `look` runs `body`."""
 
     def __init__(self, node: FakeNode) -> None:
@@ -58,12 +58,12 @@ class Bench:
 
 
 @pytest.fixture
-def bench(tmp_path: Path) -> Iterator[Bench]:
+def bench(tmp_path: Path) -> Iterator[LeaderWithLease]:
     with running(tmp_path) as node:
-        yield Bench(node)
+        yield LeaderWithLease(node)
 
 
-def test_a_lease_read_runs_in_its_callers_thread_and_is_counted(bench: Bench) -> None:
+def test_a_lease_read_runs_in_its_callers_thread_and_is_counted(bench: LeaderWithLease) -> None:
     bench.body = threading.get_ident
     before, asked = info(bench.node)["reads_lease"], len(bench.node.log.reads)
     assert bench.read_directly().get(0) == threading.get_ident()
@@ -71,7 +71,9 @@ def test_a_lease_read_runs_in_its_callers_thread_and_is_counted(bench: Bench) ->
     assert len(bench.node.log.reads) == asked
 
 
-def test_a_watch_still_notices_a_write_after_a_read_in_another_thread(bench: Bench) -> None:
+def test_a_watch_still_notices_a_write_after_a_read_in_another_thread(
+    bench: LeaderWithLease,
+) -> None:
     with bench.node.client() as client:
         assert client.ask("WATCH k") == "OK"
         bench.renew()
@@ -82,18 +84,18 @@ def test_a_watch_still_notices_a_write_after_a_read_in_another_thread(bench: Ben
     assert bench.node.store.find("k") == "2"
 
 
-def test_a_linearizable_read_of_several_voters_waits_for_its_round(bench: Bench) -> None:
+def test_a_linearizable_read_of_several_voters_waits_for_its_round(bench: LeaderWithLease) -> None:
     assert not bench.is_direct("linearizable")
     assert bench.node.log.by_lease[-1] is False
 
 
-def test_a_read_that_needs_a_round_keeps_its_level(bench: Bench) -> None:
+def test_a_read_that_needs_a_round_keeps_its_level(bench: LeaderWithLease) -> None:
     bench.clock.pass_ms(FOR_LONG_MS)
     assert not bench.is_direct()
     assert bench.node.log.by_lease[-1] is True
 
 
-def test_a_read_sees_keys_expire_and_no_later_read_sees_them_again(bench: Bench) -> None:
+def test_a_read_sees_keys_expire_and_no_later_read_sees_them_again(bench: LeaderWithLease) -> None:
     bench.write("set", "k", "2", "px", "1000")
     assert bench.read_directly().get(0) == "2"
     bench.renew(bench.node.log.time_ms + 1000)
@@ -103,7 +105,7 @@ def test_a_read_sees_keys_expire_and_no_later_read_sees_them_again(bench: Bench)
 
 
 def test_no_read_sees_an_entry_before_its_outcome_is_checked(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    bench: LeaderWithLease, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     is_checking, may_go_on = threading.Event(), threading.Event()
 
@@ -122,7 +124,9 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
     assert (is_early, answer.get(60), bool(written.get(60))) == (False, "2", True)
 
 
-def test_a_read_does_not_wait_for_a_slow_handler_in_its_callers_thread(bench: Bench) -> None:
+def test_a_read_does_not_wait_for_a_slow_handler_in_its_callers_thread(
+    bench: LeaderWithLease,
+) -> None:
     is_running, may_go_on = threading.Event(), threading.Event()
     bench.body = lambda: is_running.set() or may_go_on.wait(60)
     bench.node.engine.calls.submit(["look"])
@@ -133,7 +137,7 @@ def test_a_read_does_not_wait_for_a_slow_handler_in_its_callers_thread(bench: Be
     assert (is_early, answer.get(60)) == (False, True)
 
 
-def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: Bench) -> None:
+def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: LeaderWithLease) -> None:
     may_go_on = threading.Event()
     service(bench.node).loop.call_soon_threadsafe(may_go_on.wait, 60)
     bench.node.engine.calls.submit(["set", "k", "2"])
@@ -143,7 +147,7 @@ def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: Bench) -> N
 
 
 @pytest.mark.parametrize("obstacle", ["diverged", "undecided", "stopping", "leaderless"])
-def test_a_node_that_must_not_answer_runs_no_read(bench: Bench, obstacle: str) -> None:
+def test_a_node_that_must_not_answer_runs_no_read(bench: LeaderWithLease, obstacle: str) -> None:
     shard = service(bench.node).shard
     action = {
         "diverged": shard.data_are_wrong,
@@ -159,7 +163,7 @@ def test_a_node_that_must_not_answer_runs_no_read(bench: Bench, obstacle: str) -
     shard.state.is_stopping = False
 
 
-def test_a_stopped_node_refuses_even_local_reads(bench: Bench) -> None:
+def test_a_stopped_node_refuses_even_local_reads(bench: LeaderWithLease) -> None:
     bench.node.engine.stop()
     with pytest.raises(TryAgain):
         bench.read("local").get(0)
@@ -174,19 +178,19 @@ def test_replies_that_need_a_majority_of_digests_go_through_the_serving_thread(
             node.in_loop(lambda: None)
 
 
-def test_a_changed_handler_table_takes_effect_at_once(bench: Bench) -> None:
+def test_a_changed_handler_table_takes_effect_at_once(bench: LeaderWithLease) -> None:
     bench.node.worker.handler["look"] = [lambda node, words: "new", "r", 0, 0]
     assert bench.read().get(60) == "new"
 
 
-def test_the_caller_gets_a_copy(bench: Bench) -> None:
+def test_the_caller_gets_a_copy(bench: LeaderWithLease) -> None:
     stored = ["a"]
     bench.body = lambda: stored
     bench.read_directly().get(0).append("b")
     assert stored == ["a"]
 
 
-def test_a_read_that_calls_its_node_is_treated_as_a_handler(bench: Bench) -> None:
+def test_a_read_that_calls_its_node_is_treated_as_a_handler(bench: LeaderWithLease) -> None:
     engine = bench.node.engine
     bench.body = lambda: engine.calls.submit(["get", "k"]).get(0)
     assert bench.read().get(60) == "1"
@@ -196,7 +200,9 @@ def test_a_read_that_calls_its_node_is_treated_as_a_handler(bench: Bench) -> Non
 
 
 @pytest.mark.parametrize("kind", [KeyboardInterrupt, SystemExit])
-def test_a_signal_reaches_the_caller_and_the_node_goes_on(bench: Bench, kind: type) -> None:
+def test_a_signal_reaches_the_caller_and_the_node_goes_on(
+    bench: LeaderWithLease, kind: type
+) -> None:
     def interrupted() -> None:
         bench.body = lambda: "fine"
         raise kind
@@ -208,13 +214,15 @@ def test_a_signal_reaches_the_caller_and_the_node_goes_on(bench: Bench, kind: ty
     assert bench.read_directly().get(0) == "fine"
 
 
-def test_a_read_that_exits_does_not_end_the_program(bench: Bench) -> None:
+def test_a_read_that_exits_does_not_end_the_program(bench: LeaderWithLease) -> None:
     bench.body = sys.exit
     with pytest.raises(HandlerError, match="SystemExit"):
         bench.read_directly().get(0)
 
 
-def test_a_slow_read_moves_to_the_serving_thread_and_returns_when_it_is_quick(bench: Bench) -> None:
+def test_a_slow_read_moves_to_the_serving_thread_and_returns_when_it_is_quick(
+    bench: LeaderWithLease,
+) -> None:
     bench.body = lambda: bench.clock.pass_ms(2)
     assert sum(bench.is_direct() for _ in range(60)) <= 3
     bench.body = lambda: None
@@ -224,7 +232,7 @@ def test_a_slow_read_moves_to_the_serving_thread_and_returns_when_it_is_quick(be
 
 
 @pytest.mark.parametrize("step_ms", [0, 1])
-def test_a_loop_of_awaited_reads_lets_other_tasks_run(bench: Bench, step_ms: int) -> None:
+def test_a_loop_of_awaited_reads_lets_other_tasks_run(bench: LeaderWithLease, step_ms: int) -> None:
     """Whether the reads follow one another at once, or the loop computes between them."""
 
     async def count_reads() -> int:
@@ -242,7 +250,9 @@ def test_a_loop_of_awaited_reads_lets_other_tasks_run(bench: Bench, step_ms: int
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-def test_a_forked_child_does_not_take_its_new_thread_for_a_reading_one(bench: Bench) -> None:
+def test_a_forked_child_does_not_take_its_new_thread_for_a_reading_one(
+    bench: LeaderWithLease,
+) -> None:
     """Its threads reuse the ids of the parent's, and would read the copy of the data."""
     is_reading, may_go_on = threading.Event(), threading.Event()
     bench.body = lambda: is_reading.set() or may_go_on.wait(60)

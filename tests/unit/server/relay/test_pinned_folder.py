@@ -13,7 +13,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.relay import pinned_folder
 
 
-class Site:
+class ReleaseFolders:
     """Release folders behind a link. The test's parent process plays the server."""
 
     def __init__(self, root, monkeypatch):
@@ -43,7 +43,7 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
-    return Site(tmp_path, monkeypatch)
+    return ReleaseFolders(tmp_path, monkeypatch)
 
 
 @pytest.mark.parametrize("folder", ["data", "{root}/current/data", "{root}/{release}/data"])

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.samples import IS_LONG
-from tests.unit.server.interleaving import Scene, judge, judge_time
+from tests.unit.server.interleaving import InterleavedNode, judge, judge_time
 from tests.unit.server.log_model import UNKNOWN
 
 COUNT = int(os.environ.get("PYRAFT_FAST_INTERLEAVINGS", "60" if IS_LONG else "20"))
@@ -23,7 +23,7 @@ SEEDS = [int(ONE)] if ONE else range(COUNT)
 STEPS = 300
 
 
-def check_rest(scene: Scene) -> None:
+def check_rest(scene: InterleavedNode) -> None:
     """Assert that everything has been answered, and that the data match the log."""
     service, model = scene.service, scene.log.model
     assert scene.node.failures == []
@@ -49,7 +49,7 @@ def check_rest(scene: Scene) -> None:
     assert service.shard.role == scene.log.role
 
 
-def check_end(scene: Scene) -> None:
+def check_end(scene: InterleavedNode) -> None:
     """Assert that no client or caller is still waiting after the node has stopped."""
     for future in [*(future for _, future in scene.calls), *scene.asked]:
         assert future.done(), future.cmd
@@ -60,7 +60,7 @@ def check_end(scene: Scene) -> None:
     assert not scene.children.alive
 
 
-def settle(scene: Scene) -> None:
+def settle(scene: InterleavedNode) -> None:
     """End the faults. The node must soon catch up, and answer both pending and new commands."""
     scene.calm()
     scene.go_on(2.0)
@@ -78,7 +78,7 @@ def settle(scene: Scene) -> None:
     assert [op for op in last if op.code] == []
 
 
-def fail(scene: Scene, how: str) -> None:
+def fail(scene: InterleavedNode, how: str) -> None:
     """Make the node fail. Until it stops, it must run no more commands and write no snapshot."""
     versions = scene.service.shard.agreement.versions
     logged = versions.chooser.logged
@@ -104,9 +104,9 @@ def fail(scene: Scene, how: str) -> None:
         assert scene.service.front.gate.loading or not scene.node.failures
 
 
-def run(seed: int, folder: Path, patch: pytest.MonkeyPatch) -> Scene:
+def run(seed: int, folder: Path, patch: pytest.MonkeyPatch) -> InterleavedNode:
     """Run the interleaving for one seed."""
-    scene = Scene(seed, folder, patch)
+    scene = InterleavedNode(seed, folder, patch)
     try:
         ending = scene.rng.choice(["settle"] * 6 + ["stop", "stop", "fatal", "lack"])
         for _ in range(STEPS):

@@ -20,7 +20,7 @@ from pyraft_fast._server.dispatch.rounds import Rounds
 from pyraft_fast.errors import InvariantError, RaftException
 from tests import ROOT
 from tests.support.turn_digest import SEEDS, lower, play
-from tests.support.turn_world import LOW_BOUNDS, ME, START, World
+from tests.support.turn_world import LOW_BOUNDS, ME, START, ScriptedNode
 
 
 @pytest.mark.from_source
@@ -44,7 +44,7 @@ def test_compiled_modules_behave_like_their_sources() -> None:
 def test_a_long_pipeline_is_taken_in_pieces() -> None:
     words = [["ping"], ["set", "ok"], ["get", "one"], ["get", "raft"]]
     data = b"".join(encode_command(words[number % 4]) for number in range(5000))
-    world = World()
+    world = ScriptedNode()
     world.come(0, data, [60_000] * 5)
     for _ in range(100):  # it stops reading now and then
         for step in (world.turn_ends, world.applied, world.settle):
@@ -59,7 +59,7 @@ def test_a_long_pipeline_is_taken_in_pieces() -> None:
 # The log
 
 
-def logged(world: World, **values: Any) -> None:
+def logged(world: ScriptedNode, **values: Any) -> None:
     """Add commands that return or raise their value. `world.log` records which ran, and where."""
 
     def function(node: Any, words: list[str]) -> Any:
@@ -74,12 +74,12 @@ def logged(world: World, **values: Any) -> None:
         world.dispatch_table[name].name, world.dispatch_table[name].function = name, function
 
 
-def ran(world: World) -> list[Any]:
+def ran(world: ScriptedNode) -> list[Any]:
     return [entry for entry in world.log if entry[0] in "abcdemrv"]
 
 
 def test_the_log_runs_every_command_at_its_place() -> None:
-    world = World()
+    world = ScriptedNode()
     logged(world, a=1, b=RaftException("no"), c=SystemExit(2), d=ValueError())
     world.foreign([(0, [name]) for name in "abcda"])
     assert ran(world) == [(name, number) for number, name in enumerate("abcda")]
@@ -88,7 +88,7 @@ def test_the_log_runs_every_command_at_its_place() -> None:
 
 @pytest.mark.parametrize("is_own", [False, True])
 def test_a_handler_out_of_memory_stops_the_node(is_own: bool) -> None:
-    world = World()
+    world = ScriptedNode()
     logged(world, a=1, m=MemoryError(), d=3)
     commands: list[Any] = [(0, ["a"]), (0, ["m"]), (0, ["d"])]
     with pytest.raises(NodeFailure, match="out of memory in handler 'm'"):
@@ -104,7 +104,7 @@ def test_a_handler_out_of_memory_stops_the_node(is_own: bool) -> None:
 
 
 def test_replies_go_to_the_sender_of_each_command() -> None:
-    world = World()
+    world = ScriptedNode()
     logged(world, a="A", r="R", v=ValueError("odd"), e=RaftException("no"))
     world.dispatch_table["r"].read, world.dispatch_table["r"].write = True, False
     line, call = world.slots[0], world.call
@@ -125,7 +125,7 @@ def test_replies_go_to_the_sender_of_each_command() -> None:
 
 def test_a_piggybacked_read_that_runs_out_of_memory_fails_alone() -> None:
     """Like any read, it has changed nothing, and other nodes do not run it."""
-    world = World()
+    world = ScriptedNode()
     logged(world, a="A", m=MemoryError())
     world.dispatch_table["m"].read, world.dispatch_table["m"].write = True, False
     line = world.slots[0]
@@ -141,7 +141,7 @@ def test_a_piggybacked_read_that_runs_out_of_memory_fails_alone() -> None:
     ids=["more", "less"],
 )
 def test_an_entry_of_this_node_holds_what_was_sent(names: str, text: str) -> None:
-    world = World()
+    world = ScriptedNode()
     logged(world, a=1)
     world.proposer.write(world.call, ["a"], 0)
     world.turn_ends()
@@ -153,7 +153,7 @@ def test_an_entry_of_this_node_holds_what_was_sent(names: str, text: str) -> Non
 
 
 def test_a_copy_of_an_entry_changes_nothing_and_a_gap_is_an_error() -> None:
-    world = World()
+    world = ScriptedNode()
     world.foreign([(0, ["set", "ok"])])
     record = _entry.seal(_entry.KIND_COMMANDS, 1, 1, 10, 0, 0, 0, 0, b"")
     world.applier.record(record)
@@ -167,7 +167,7 @@ def test_a_copy_of_an_entry_changes_nothing_and_a_gap_is_an_error() -> None:
 
 
 def test_reads_of_a_pipeline_all_count_in_their_group() -> None:
-    world = World()
+    world = ScriptedNode()
     commands = [["get", "ok"], ["ping"], ["sum", "ok"], ["get", "ok"]]
     line, group = world.slots[0], world.rounds.open
     line.send(*commands)
@@ -182,7 +182,7 @@ def test_reads_of_a_pipeline_all_count_in_their_group() -> None:
 
 @pytest.mark.parametrize(("second", "is_sent"), [(0, True), (1, False)])
 def test_a_batch_waits_for_the_end_of_the_turn_only_if_clients_alternate(second, is_sent):
-    world = World()
+    world = ScriptedNode()
     world.turn_ends()
     world.slots[0].dispatcher.data_received(encode_command(["ping"]))
     world.slots[second].dispatcher.data_received(encode_command(["set", "ok"]))
@@ -192,7 +192,7 @@ def test_a_batch_waits_for_the_end_of_the_turn_only_if_clients_alternate(second,
 
 
 def test_reads_are_taken_while_there_is_no_room_for_writes() -> None:
-    world = World()
+    world = ScriptedNode()
     world.proposer.flow.is_full = True
     line = world.slots[0]
     line.send(["get", "ok"], ["get", "ok"], ["set", "ok"], ["get", "ok"])
@@ -201,7 +201,7 @@ def test_reads_are_taken_while_there_is_no_room_for_writes() -> None:
 
 
 def test_a_change_of_level_in_a_pipeline_counts_from_there() -> None:
-    world = World()
+    world = ScriptedNode()
     line = world.slots[0]
     line.send(["level", "ok", "2"], *[["get", "ok"]] * 6)
     assert (world.rounds.open.count, line.waiting, line.answered) == (0, 0, 6)  # asked once
@@ -215,7 +215,7 @@ def test_a_change_of_level_in_a_pipeline_counts_from_there() -> None:
 
 
 def test_a_refused_group_answers_with_its_error() -> None:
-    world = World()
+    world = ScriptedNode()
     line = world.slots[0]
     line.send(["get", "ok"], ["get", "ok"])
     world.turn_ends()
@@ -229,7 +229,7 @@ def test_a_refused_group_answers_with_its_error() -> None:
 
 
 def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> None:
-    world = World()
+    world = ScriptedNode()
     one, two, _ = world.slots
     begun: list[Any] = []
     rounds = Rounds("linearizable", begun.append)
@@ -246,7 +246,7 @@ def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> No
 
 def test_reads_go_on_behind_an_answer_past_the_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     lower(monkeypatch, LOW_BOUNDS)
-    world = World()
+    world = ScriptedNode()
     line = world.slots[0]
     line.read_mode = world.levels[1]  # its reads run at once
     most = LOW_BOUNDS["pipeline_commands_max"]
@@ -277,7 +277,7 @@ def test_reads_around_a_write_wait_for_a_slow_client(
     monkeypatch: pytest.MonkeyPatch, words: list[list[str]], level: int
 ) -> None:
     lower(monkeypatch, {**LOW_BOUNDS, "pipeline_commands_max": 100})
-    world = World()
+    world = ScriptedNode()
     line = world.slots[0]
     line.read_mode = world.levels[level]
     world.stall(0)
@@ -297,7 +297,7 @@ def test_reads_around_a_write_wait_for_a_slow_client(
 
 
 def test_a_few_reads_are_piggybacked_on_the_write_before_them() -> None:
-    world = World()
+    world = ScriptedNode()
     most = bounds.batch_reads_max
     words = [["set", "ok"], *[["get", "ok"]] * most]
     world.slots[0].send(*words)
@@ -306,7 +306,7 @@ def test_a_few_reads_are_piggybacked_on_the_write_before_them() -> None:
 
 
 def test_a_waiting_reader_is_marked_once_when_its_group_is_confirmed() -> None:
-    world = World()
+    world = ScriptedNode()
     one, two, three = world.slots
     for line in (one, three):
         line.send(["get", "ok"])

@@ -13,7 +13,9 @@ from pyraft_fast.future import Future
 from tests.sim.loop import HandLoop
 
 
-class World:
+class BackupCaller:
+    """Asks `Backups` for backups. `wanted` has the snapshots that it has requested for them."""
+
     def __init__(self) -> None:
         self.loop = HandLoop()
         self.wanted: list[Future] = []
@@ -35,7 +37,7 @@ def open_files() -> int:
 
 
 def test_a_backup_is_read_though_its_file_is_gone(tmp_path: Path) -> None:
-    world, path, before = World(), tmp_path / "snapshot", open_files()
+    world, path, before = BackupCaller(), tmp_path / "snapshot", open_files()
     path.write_bytes(bytes(SNAPSHOT_CHUNK_BYTES) + b"end")
     name = world.begin()
     assert world.read(name, 0) == [-1, b""]
@@ -52,7 +54,7 @@ def test_a_backup_is_read_though_its_file_is_gone(tmp_path: Path) -> None:
 
 
 def test_only_an_unfinished_backup_fails_on_a_stuck_disk(tmp_path: Path) -> None:
-    world, path = World(), tmp_path / "snapshot"
+    world, path = BackupCaller(), tmp_path / "snapshot"
     path.write_bytes(b"data")
     finished, unfinished = world.begin(), world.begin()
     world.wanted[0].set(str(path))
@@ -62,7 +64,7 @@ def test_only_an_unfinished_backup_fails_on_a_stuck_disk(tmp_path: Path) -> None
 
 
 def test_an_abandoned_backup_leaves_no_file_open(tmp_path: Path) -> None:
-    world, path, before = World(), tmp_path / "snapshot", open_files()
+    world, path, before = BackupCaller(), tmp_path / "snapshot", open_files()
     path.write_bytes(b"data")
     names = [world.begin() for _ in range(BACKUPS_MAX)]
     assert isinstance(world.begin(), TryAgain)
@@ -80,7 +82,7 @@ def test_an_abandoned_backup_leaves_no_file_open(tmp_path: Path) -> None:
 
 
 def test_an_error_of_the_snapshot_reaches_the_client() -> None:
-    world = World()
+    world = BackupCaller()
     name = world.begin()
     world.wanted[0].set(StorageError("the disk is full"))
     assert "the disk is full" in str(world.read(name, 0))

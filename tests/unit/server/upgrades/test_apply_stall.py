@@ -11,7 +11,7 @@ from pyraft_fast._server.upgrades.programs import lacking
 from tests.sim.loop import HandLoop
 
 
-class Scene:
+class ClockedStall:
     """An apply stall, with a clock that is advanced by hand."""
 
     def __init__(self, has_others: bool) -> None:
@@ -39,7 +39,7 @@ class Scene:
 
 
 def test_a_stalled_node_resumes_when_the_program_has_the_handler() -> None:
-    scene = Scene(has_others=True)
+    scene = ClockedStall(has_others=True)
     scene.loop.pass_time(0.2)
     scene.versions.chooser.foreign.clear()
     scene.loop.pass_time(0.1)
@@ -47,7 +47,7 @@ def test_a_stalled_node_resumes_when_the_program_has_the_handler() -> None:
 
 
 def test_a_stalled_single_node_stops_and_names_the_remedy() -> None:
-    scene = Scene(has_others=False)
+    scene = ClockedStall(has_others=False)
     scene.loop.pass_time(10)
     assert scene.done == []
     (text,) = scene.said
@@ -56,7 +56,7 @@ def test_a_stalled_single_node_stops_and_names_the_remedy() -> None:
 
 
 def test_a_stalled_node_turns_to_its_peers_after_a_moment() -> None:
-    scene = Scene(has_others=True)
+    scene = ClockedStall(has_others=True)
     scene.loop.pass_time(0.4)
     assert scene.done == []
     scene.loop.pass_time(60)

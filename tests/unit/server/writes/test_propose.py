@@ -47,7 +47,9 @@ class Pipe:
         return self.behind
 
 
-class Bench:
+class PipedProposer:
+    """A proposer that is serving, with a fake pipe and a loop that the test turns."""
+
     def __init__(self) -> None:
         self.loop = HandLoop()
         self.pipe = Pipe()
@@ -68,14 +70,14 @@ class Bench:
 
 
 def test_a_lone_batch_leaves_at_the_end_of_its_turn() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.write(3)
     bench.loop.turn()
     assert bench.pipe.counts == [3]
 
 
 def test_a_batch_grows_while_the_one_before_is_not_taken() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.behind = True
     for _ in range(4):
         bench.write(2)
@@ -88,7 +90,7 @@ def test_a_batch_grows_while_the_one_before_is_not_taken() -> None:
 
 
 def test_a_batch_that_does_not_grow_waits_no_longer_than_a_few_turns() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.behind = True
     bench.write(2)
     for _ in range(1 + propose.IDLE_TURNS_MAX):
@@ -100,7 +102,7 @@ def test_a_batch_that_does_not_grow_waits_no_longer_than_a_few_turns() -> None:
 
 
 def test_a_batch_does_not_grow_for_long() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.behind = True
     while not bench.pipe.counts:
         bench.write(1)
@@ -110,7 +112,7 @@ def test_a_batch_does_not_grow_for_long() -> None:
 
 
 def test_the_next_batch_may_grow_again() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.behind = True
     for expected in ([2], [2, 2]):
         bench.write(2)
@@ -120,7 +122,7 @@ def test_the_next_batch_may_grow_again() -> None:
 
 
 def test_without_a_leader_nobody_asks_the_pipe() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.proposer.set_serving(False)
     bench.pipe.behind = True
     bench.write(2)
@@ -129,7 +131,7 @@ def test_without_a_leader_nobody_asks_the_pipe() -> None:
 
 
 def test_commands_join_the_batch_that_nobody_has_taken() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.grows = True
     for count in (2, 3, 1):
         bench.turn(count)
@@ -143,7 +145,7 @@ def test_commands_join_the_batch_that_nobody_has_taken() -> None:
 
 
 def test_a_batch_is_sent_again_as_it_is_and_grows_no_more() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.grows = True
     bench.turn(2)
     bench.turn(3)
@@ -154,7 +156,7 @@ def test_a_batch_is_sent_again_as_it_is_and_grows_no_more() -> None:
 
 
 def test_a_batch_of_another_session_does_not_grow() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.grows = True
     bench.turn(2)
     bench.proposer.drop_session()
@@ -166,7 +168,7 @@ def test_a_batch_of_another_session_does_not_grow() -> None:
 
 
 def test_a_batch_whose_clients_were_told_does_not_grow() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.grows = True
     bench.turn(2)
     bench.proposer.sweep(bench.loop.now + 60)
@@ -175,7 +177,7 @@ def test_a_batch_whose_clients_were_told_does_not_grow() -> None:
 
 
 def test_a_batch_grows_to_no_more_commands_than_an_entry_may_have() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.grows = True
     bench.turn(limits.BATCH_COMMANDS_SOFT - 2)
     bench.turn(3)
@@ -184,7 +186,7 @@ def test_a_batch_grows_to_no_more_commands_than_an_entry_may_have() -> None:
 
 
 def test_bytes_in_flight_are_bounded_but_a_lone_batch_is_always_sent(monkeypatch) -> None:
-    bench = Bench()
+    bench = PipedProposer()
     proposer = bench.proposer
     size = limits.BATCH_BYTES_SOFT  # closes a batch
     monkeypatch.setattr(bounds, "window_bytes_min", size * 5 // 2)
@@ -215,7 +217,7 @@ class Told(Requester):
 
 
 def test_a_read_before_a_write_is_answered_as_soon_as_without_it() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     proposer, reader = bench.proposer, Told()
     proposer.set_serving(False)
     group = read_group("linearizable")
@@ -233,7 +235,7 @@ def test_a_write_in_an_older_batch_does_not_time_out_before_earlier_writes_of_it
     is_sent: bool,
 ) -> None:
     """One client writes twice. Its second write shares a batch that has already been waiting."""
-    bench = Bench()
+    bench = PipedProposer()
     proposer, writer = bench.proposer, Told()
     proposer.write(writer, ["set", "k", "1"], 0)
     bench.loop.turn()
@@ -251,7 +253,7 @@ def test_a_write_in_an_older_batch_does_not_time_out_before_earlier_writes_of_it
 
 def test_without_a_leader_the_answer_comes_before_quick_clients_give_up() -> None:
     """An election that finishes within that time causes no errors."""
-    bench = Bench()
+    bench = PipedProposer()
     proposer, sender, waiter = bench.proposer, Told(), Told()
     proposer.write(sender, ["incr", "n"], 0)
     bench.loop.turn()
@@ -271,7 +273,7 @@ def test_without_a_leader_the_answer_comes_before_quick_clients_give_up() -> Non
 @pytest.mark.parametrize("is_open", [False, True])
 def test_a_system_command_does_not_fail_with_the_write_that_it_has_overtaken(is_open: bool) -> None:
     """It still has a time limit of its own, or such commands would pile up without a leader."""
-    bench = Bench()
+    bench = PipedProposer()
     proposer, writer, began = bench.proposer, Told(), bench.loop.now
     proposer.set_serving(False)
     proposer.write(writer, ["incr", "n"], 0)
@@ -291,7 +293,7 @@ def test_a_system_command_does_not_fail_with_the_write_that_it_has_overtaken(is_
 
 
 def test_a_write_that_has_waited_joins_no_batch_with_a_later_deadline() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     bench.pipe.grows = True
     for waited in (0, 0, 2):
         bench.proposer.write(Requester(), ["set", "k", "v"], 0)
@@ -300,7 +302,7 @@ def test_a_write_that_has_waited_joins_no_batch_with_a_later_deadline() -> None:
     assert (bench.pipe.numbers, bench.pipe.counts) == ([1, 2], [2, 1])
 
 
-def waiting(bench: Bench, requester: Requester, rows: str, waited: float) -> None:
+def waiting(bench: PipedProposer, requester: Requester, rows: str, waited: float) -> None:
     """Queue reads ("r") and presumably idle writes ("w") that have waited `waited` seconds."""
     group = read_group("linearizable", confirmed=True)
     group.deadline = bench.loop.now - waited + propose.ANSWER_SECONDS
@@ -311,7 +313,7 @@ def waiting(bench: Bench, requester: Requester, rows: str, waited: float) -> Non
 
 
 def test_a_slow_reader_does_not_shorten_the_deadlines_of_other_clients() -> None:
-    bench = Bench()
+    bench = PipedProposer()
     proposer, slow, quick = bench.proposer, Told(), Told()
     proposer.write(quick, ["set", "k", "v"], 0)
     waiting(bench, slow, "w", 60.0)
@@ -325,7 +327,7 @@ def test_a_slow_reader_does_not_shorten_the_deadlines_of_other_clients() -> None
 
 def test_piggybacked_reads_between_waiting_writes_stay_within_their_limit() -> None:
     """The remaining reads stay queued on their connection, as do the commands after them."""
-    bench = Bench()
+    bench = PipedProposer()
     piggybacks_left, requester = limits.BATCH_READS_MAX, Told()
     waiting(bench, requester, "w" + "r" * 3 * piggybacks_left + "wrw", 0.0)
     bench.proposer.propose_queued(requester)
@@ -336,7 +338,7 @@ def test_piggybacked_reads_between_waiting_writes_stay_within_their_limit() -> N
 
 
 def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:
-    bench, client = Bench(), Told()
+    bench, client = PipedProposer(), Told()
     bench.proposer.write(client, ["set", "k", "v"], 0)
     bench.proposer.backdate(bench.loop.now - 60)
     bench.loop.turn()
@@ -347,7 +349,7 @@ def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:
 
 
 def test_a_write_that_waited_behind_others_does_not_blame_a_missing_leader() -> None:
-    bench, writer, errors = Bench(), Told(), []
+    bench, writer, errors = PipedProposer(), Told(), []
     writer.refuse = errors.append
     bench.proposer.flow.sent_max = 1
     for requester in (Told(), writer):

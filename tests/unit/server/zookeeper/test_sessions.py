@@ -94,14 +94,14 @@ class Client(asyncio.Transport):
         return [(frame[19], frame[28:].decode()) for frame in notifications]
 
 
-class World:
+class SessionCluster:
     """Nodes 1 and 2 have a port, and node 3 has none. Node 1 leads."""
 
     def __init__(self, cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
         self.cluster, self.patch = cluster, monkeypatch.setattr
         self.servers = {1: PortlessServer(0), 2: PortlessServer(0)}
 
-    async def run(self, test: Callable[[World], Coroutine[Any, Any, None]]) -> None:
+    async def run(self, test: Callable[[SessionCluster], Coroutine[Any, Any, None]]) -> None:
         for number, server in self.servers.items():
             await server.start(self.cluster._replica(number).node)
         try:
@@ -164,7 +164,7 @@ def at_once(function: Callable[[], Any], name: str) -> Future:
     return done
 
 
-def virtual(test: Callable[[World], Coroutine[Any, Any, None]]) -> Callable[..., None]:
+def virtual(test: Callable[[SessionCluster], Coroutine[Any, Any, None]]) -> Callable[..., None]:
     @functools.wraps(test, updated=())
     def run(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(followers, "in_thread", at_once)
@@ -172,7 +172,7 @@ def virtual(test: Callable[[World], Coroutine[Any, Any, None]]) -> Callable[...,
         loop = asyncio.SelectorEventLoop(selector)
         loop.time = lambda: selector.now
         try:
-            loop.run_until_complete(World(cluster, monkeypatch).run(test))
+            loop.run_until_complete(SessionCluster(cluster, monkeypatch).run(test))
         finally:
             loop.close()
             cluster.close()
@@ -182,7 +182,7 @@ def virtual(test: Callable[[World], Coroutine[Any, Any, None]]) -> Callable[...,
 
 
 @virtual
-async def test_only_its_password_resumes_a_session(world: World) -> None:
+async def test_only_its_password_resumes_a_session(world: SessionCluster) -> None:
     first = await world.owner()
     for password in (bytes(16), b"", first.password[:-1]):
         impostor = await world.connect(2, first.session, password)
@@ -193,14 +193,16 @@ async def test_only_its_password_resumes_a_session(world: World) -> None:
 
 
 @virtual
-async def test_a_restored_cluster_resumes_no_session(world: World) -> None:
+async def test_a_restored_cluster_resumes_no_session(world: SessionCluster) -> None:
     first = await world.owner()
     world.servers[2].mirror.cluster += 1
     assert (await world.connect(2, first.session, first.password)).timeout_ms == 0
 
 
 @virtual
-async def test_no_request_is_answered_before_a_returning_client_has_logged_in(world: World) -> None:
+async def test_no_request_is_answered_before_a_returning_client_has_logged_in(
+    world: SessionCluster,
+) -> None:
     first = await world.locked_out_owner()
     for request in (zk.PING, zk.exists("/mine"), zk.create("/a")):
         stale = await world.connect(2, first.session, first.password)
@@ -219,7 +221,7 @@ def test_a_client_without_a_login_is_disconnected_before_its_session_expires(
     """Otherwise it would still work under its lock when the next client gets that."""
 
     @virtual
-    async def keep_reconnecting(world: World) -> None:
+    async def keep_reconnecting(world: SessionCluster) -> None:
         client = first = await world.locked_out_owner()
         clock, connected_at = asyncio.get_running_loop().time, 0.0
         while world.has():
@@ -237,7 +239,7 @@ def test_a_client_without_a_login_is_disconnected_before_its_session_expires(
 
 @virtual
 async def test_a_client_without_a_login_hears_at_once_that_its_session_has_ended(
-    world: World,
+    world: SessionCluster,
 ) -> None:
     first = await world.locked_out_owner()
     earlier, later = [await world.connect(2, first.session, first.password) for _ in range(2)]
@@ -248,13 +250,13 @@ async def test_a_client_without_a_login_hears_at_once_that_its_session_has_ended
 
 
 @virtual
-async def test_timeouts_are_kept_within_their_bounds(world: World) -> None:
+async def test_timeouts_are_kept_within_their_bounds(world: SessionCluster) -> None:
     given = [(await world.connect(timeout_ms=ms)).timeout_ms for ms in (-1, 5000, 10**9)]
     assert given == [4000, 5000, 600_000]
 
 
 @virtual
-async def test_a_session_lives_while_it_pings_and_expires_on_time(world: World) -> None:
+async def test_a_session_lives_while_it_pings_and_expires_on_time(world: SessionCluster) -> None:
     client = await world.owner(2)
     await client.ping_for(20)
     await asyncio.sleep(3)  # its timeout has just passed
@@ -265,7 +267,7 @@ async def test_a_session_lives_while_it_pings_and_expires_on_time(world: World) 
 
 
 @virtual
-async def test_the_last_ping_of_a_lost_connection_counts(world: World) -> None:
+async def test_the_last_ping_of_a_lost_connection_counts(world: SessionCluster) -> None:
     client = await world.owner(2)
     await asyncio.sleep(3)
     client.send(zk.PING)
@@ -275,7 +277,7 @@ async def test_the_last_ping_of_a_lost_connection_counts(world: World) -> None:
 
 
 @virtual
-async def test_a_resumed_session_gets_its_whole_timeout(world: World) -> None:
+async def test_a_resumed_session_gets_its_whole_timeout(world: SessionCluster) -> None:
     first = await world.owner()
     await asyncio.sleep(3.9)
     await world.connect(2, first.session, first.password)
@@ -285,7 +287,7 @@ async def test_a_resumed_session_gets_its_whole_timeout(world: World) -> None:
 
 @pytest.mark.long
 @virtual
-async def test_many_sessions_expire_together(world: World) -> None:
+async def test_many_sessions_expire_together(world: SessionCluster) -> None:
     for id in range(1, 1201):
         world.cluster[Tree].open(id, Session(b"", 4000, 0))
     await asyncio.sleep(4)
@@ -295,7 +297,7 @@ async def test_many_sessions_expire_together(world: World) -> None:
 
 
 @virtual
-async def test_an_outage_drops_clients_and_does_not_count(world: World) -> None:
+async def test_an_outage_drops_clients_and_does_not_count(world: SessionCluster) -> None:
     client = await world.owner()
     await asyncio.sleep(3)
     with world.cluster.cut(2, 3):
@@ -309,7 +311,7 @@ async def test_an_outage_drops_clients_and_does_not_count(world: World) -> None:
 
 
 @virtual
-async def test_time_starts_over_with_a_leader_even_if_it_has_no_port(world: World) -> None:
+async def test_time_starts_over_with_a_leader_even_if_it_has_no_port(world: SessionCluster) -> None:
     await world.owner()
     await asyncio.sleep(3)
     world.cluster.node.request_transfer("3").get()
@@ -320,7 +322,9 @@ async def test_time_starts_over_with_a_leader_even_if_it_has_no_port(world: Worl
 
 
 @virtual
-async def test_a_close_takes_effect_at_once_even_if_its_client_is_gone(world: World) -> None:
+async def test_a_close_takes_effect_at_once_even_if_its_client_is_gone(
+    world: SessionCluster,
+) -> None:
     client = await world.owner(2)
     assert await client.call(zk.CLOSE) == [0]
     assert (world.has(), client.is_closed) == (False, True)
@@ -336,7 +340,9 @@ async def test_a_close_takes_effect_at_once_even_if_its_client_is_gone(world: Wo
 
 
 @virtual
-async def test_a_client_is_sent_away_only_when_its_session_is_in_danger(world: World) -> None:
+async def test_a_client_is_sent_away_only_when_its_session_is_in_danger(
+    world: SessionCluster,
+) -> None:
     brief, patient = await world.owner(2), await world.connect(2, timeout_ms=30_000)
     allow = world.refuse(2, "touch")
     await asyncio.gather(brief.ping_for(1), patient.ping_for(1))
@@ -350,7 +356,7 @@ async def test_a_client_is_sent_away_only_when_its_session_is_in_danger(world: W
 
 
 @virtual
-async def test_a_write_that_is_refused_for_a_moment_is_sent_again(world: World) -> None:
+async def test_a_write_that_is_refused_for_a_moment_is_sent_again(world: SessionCluster) -> None:
     client = await world.connect(2)
     allow = world.refuse(2, "execute")
     assert await client.call(zk.create("/a")) == []
@@ -360,7 +366,7 @@ async def test_a_write_that_is_refused_for_a_moment_is_sent_again(world: World) 
 
 
 @virtual
-async def test_a_bulk_write_drops_nobody_and_hides_no_event(world: World) -> None:
+async def test_a_bulk_write_drops_nobody_and_hides_no_event(world: SessionCluster) -> None:
     world.patch(feed, "FEED_CHANGES_MAX", 10)
     writer, watcher = await world.connect(1), await world.connect(2)
     await watcher.call(zk.add_watch("/", True))
@@ -371,7 +377,7 @@ async def test_a_bulk_write_drops_nobody_and_hides_no_event(world: World) -> Non
 
 
 @virtual
-async def test_after_a_gap_watchers_hear_of_its_net_effect(world: World) -> None:
+async def test_after_a_gap_watchers_hear_of_its_net_effect(world: SessionCluster) -> None:
     writer, watcher, moved = await world.connect(1), await world.connect(2), await world.connect(2)
     await writer.call(*map(zk.create, ["/again", "/changed", "/gone", "/same"]))
     await watcher.call(zk.add_watch("/", True), zk.children("/", True))
@@ -387,7 +393,7 @@ async def test_after_a_gap_watchers_hear_of_its_net_effect(world: World) -> None
 
 
 @virtual
-async def test_ttl_nodes_and_containers_go_when_they_are_due(world: World) -> None:
+async def test_ttl_nodes_and_containers_go_when_they_are_due(world: SessionCluster) -> None:
     client = await world.connect(timeout_ms=600_000)
     made = ["/due", "/parent", "/renewed", "/later"]
     creates = [zk.create_ttl(path, 99_000 if path == "/later" else 10_000) for path in made]
