@@ -21,6 +21,7 @@ from pyraft_fast.machines._changes import Change, Changes
 from pyraft_fast.machines._feed import feed as feeds
 from pyraft_fast.machines._feed.feed import Feed, Position, read_position
 from pyraft_fast.machines._values.table import Table
+from tests.unit.legacy.log_runner import LogRunner
 
 CLUSTER = 0xABCDEF
 
@@ -55,20 +56,15 @@ class Other(Machine):
         self.values[name] = value
 
 
-class FeedNode:
-    """A node that never starts, and runs each command as its own log entry."""
+class FeedNode(LogRunner):
+    """A node that runs each command as its own log entry, and the readers of its change feed."""
 
     def __init__(self, folder: Path) -> None:
-        self.node = Node("1", "127.0.0.1:5010", folder=str(folder), machines=[Flags, Other])
-        self.node.store.agree(Agreement(level=2))
+        node = Node("1", "127.0.0.1:5010", folder=str(folder), machines=[Flags, Other])
+        super().__init__(node, is_called=True)
         self.feed: Feed = self.node.machines.feed
         self.feed.cluster = lambda: CLUSTER
-        self.time_ms = 1_800_000_000_000
         self.refusals = 0  # how many reads fail before one succeeds
-
-    def __call__(self, *words: Any) -> Any:
-        self.pass_by(1)
-        return self.node.get_handler_func(words[0])(self.node, list(words))  # type: ignore[misc]
 
     def pass_by(self, time_ms: int) -> None:
         """Advance the time with an entry that has no commands."""
@@ -88,6 +84,7 @@ class FeedNode:
         return Changes(self.node.machines, Flags, self.read, at)
 
     def state(self) -> dict[str, Any]:
+        """The whole state, as a new reader of the feed gets it."""
         return next(self.changes()).value  # type: ignore[no-any-return]
 
 
