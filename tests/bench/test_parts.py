@@ -49,7 +49,12 @@ def fake_server(answer: Callable[[int, bytes], bytes]) -> Iterator[int]:
 
 def test_generator_counts_every_request_and_visits_every_key_before_it_repeats_one() -> None:
     keys: list[bytes] = []
-    with fake_server(lambda _, key: keys.append(key) or b"*2\r\n$1\r\na\r\n:1\r\n") as port:
+
+    def answer(_: object, key: bytes) -> bytes:
+        keys.append(key)
+        return b"*2\r\n$1\r\na\r\n:1\r\n"
+
+    with fake_server(answer) as port:
         result = generator.generate(port, RESP, Workload("GET", 12, clients=1, depth=12), 0.01)
     assert result["requests"] == len(keys) - 1, "the first request only shows the reply's shape"
     assert keys[1:13] != sorted(keys[1:13]) == [b"key:%012d" % n for n in range(12)]

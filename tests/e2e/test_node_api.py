@@ -464,10 +464,15 @@ class LineProtocol:
         return LineIo(handle)
 
 
+def keep(node: RaftNode, words: list[str]) -> str:
+    node.data["kept"] = words[1]
+    return "kept it"
+
+
 def keeper(addr: str | None = None) -> Worker:
     worker = Worker(addr)
     worker.handler["keep"] = [
-        lambda n, words: n.data.update(kept=words[1]) or "kept it",
+        keep,
         "we",
         1,
         1,

@@ -7,6 +7,7 @@ import pytest
 from pyraft_fast._consensus.disk_space import IDLE_SECONDS
 from pyraft_fast._storage.history import ENDING
 from tests.sim.cluster import SEGMENT_BYTES, Client, Cluster, Node
+from tests.support.spies import spy
 
 pytestmark = pytest.mark.from_source  # only then does `tail_entries` apply
 
@@ -58,14 +59,11 @@ def test_a_start_opens_no_file_of_the_history(monkeypatch: pytest.MonkeyPatch) -
     with Cluster(1, tail_entries=0) as cluster:
         node = cluster.leader()
         churn(cluster.client(), 4)
-        opened: list[str] = []
-        open_file = node.disk.open
-        monkeypatch.setattr(
-            node.disk, "open", lambda path, **how: opened.append(path) or open_file(path, **how)
-        )
+        opened: list[tuple[str, ...]] = []
+        monkeypatch.setattr(node.disk, "open", spy(node.disk.open, opened))
         cluster.wait_ready(cluster.restart(node))
         assert history_bytes(node) and opened
-        assert not [path for path in opened if path.endswith(ENDING)]
+        assert not [path for (path,) in opened if path.endswith(ENDING)]
 
 
 def test_a_leader_with_a_full_disk_gives_up_its_history_and_not_the_lead() -> None:

@@ -57,6 +57,19 @@ class ProxiedNode:
         self.made.append(WAYS[self.way](self.proxy.addr, **options))
         return self.made[-1]
 
+    def lose_first(self, text: bytes) -> list[bytes]:
+        """Have the proxy lose the next answer that contains `text`, and put it in the list."""
+        lost: list[bytes] = []
+
+        def loses(answer: bytes) -> bool:
+            if lost or text not in answer:
+                return False
+            lost.append(answer)
+            return True
+
+        self.proxy.loses = loses
+        return lost
+
     def sessions(self) -> dict[str, int]:
         return dict(self.node.store.databases.enter(once.SESSIONS).data)
 
@@ -94,14 +107,13 @@ def test_answers_that_are_lost_change_nothing(scene: ProxiedNode) -> None:
 
 
 def test_a_script_whose_answer_is_lost_runs_once(scene: ProxiedNode) -> None:
-    client, lost = scene.client(), set()
+    client = scene.client()
     script = "return 'count ' .. redis.call('incr', KEYS[1])"
     library = f"#!lua name=counter\nredis.register_function('count', function(KEYS) {script} end)"
     client.command("FUNCTION", "LOAD", library)
     calls = {"EVAL": script, "EVALSHA": client.command("SCRIPT", "LOAD", script), "FCALL": "count"}
     for number, (name, code) in enumerate(calls.items(), 1):
-        lost.clear()
-        scene.proxy.loses = lambda answer: b"count " in answer and not lost and not lost.add(answer)
+        lost = scene.lose_first(b"count ")
         assert client.command(name, code, 1, "n") == f"count {number}"
         assert lost
 
@@ -230,8 +242,7 @@ def test_a_read_that_outlasts_the_silence_timeout_is_sent_again_only_once(
 
 def test_a_blocked_call_gets_an_element_whose_reply_was_lost(scene: ProxiedNode) -> None:
     client, other = scene.client(silence=0.5), scene.client()
-    lost: list[bytes] = []
-    scene.proxy.loses = lambda answer: b"only" in answer and not lost and not lost.append(answer)
+    lost = scene.lose_first(b"only")
     with ThreadPoolExecutor(1) as pool:
         answer = pool.submit(client.command, "BLPOP", "queue", 0)
         try:

@@ -16,6 +16,7 @@ from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._commands.words import glob, integer, number, raw, text
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, WrongType
+from tests.support.spies import spy
 from tests.unit.commands.fake_node import START_MS, FakeNode, in_entry, shown
 
 
@@ -190,7 +191,7 @@ def test_objects_and_lists_in_each_other_are_looked_at_once(node: FakeNode) -> N
     nested = '[{"a":' * 12 + "1" + "}]" * 12
     with pytest.MonkeyPatch.context() as patch:
         looks = []
-        patch.setattr(tree, "_word", lambda word: looks.append(word) or word)
+        patch.setattr(tree, "_word", spy(lambda word: word, looks))
         node.run("tmk", "t", f'{{"a":{nested}}}')
     assert len(looks) == 13
 

@@ -11,6 +11,7 @@ from pyraft_fast._commands.data import geo, geo_nearest, trigonometry
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
 from tests.support.samples import sample
+from tests.support.spies import spy
 from tests.unit.commands.fake_node import FakeNode
 
 
@@ -111,7 +112,7 @@ def test_the_nearest_places_are_found_without_looking_at_all(
     scatter(node, random.Random(1), (13.4, 52.5), 0.1, 5000)
     decoded, decode = [], geo.decode
     for module in (geo, geo_nearest):
-        monkeypatch.setattr(module, "decode", lambda score: decoded.append(score) or decode(score))
+        monkeypatch.setattr(module, "decode", spy(decode, decoded))
     circle = ["FROMLONLAT", "13.4", "52.5", "BYRADIUS", "10", "km"]
     assert len(node.run("geosearch", "k", *circle, "COUNT", "10")) == 10
     assert len(decoded) < 500

@@ -82,7 +82,8 @@ def change(rng: Random, ours: Any, plain: list[Any]) -> Any:
         ours[part] = many[:2]
         plain[part] = many[:2]
     else:
-        return ours.push_last(value), plain.append(value) or len(plain)
+        plain.append(value)
+        return ours.push_last(value), len(plain)
     return None, None
 
 

@@ -298,12 +298,17 @@ def account() -> Node:
     return node
 
 
+def remove_one_and_add_another(ann: Any) -> None:
+    ann.pop("log")
+    ann.update(at=DAY)
+
+
 IN_PLACE: dict[str, Callable[[Any], Any]] = {
     "overwritten": lambda ann: ann.update(balance=10**30),
     "appended": lambda ann: ann["log"].append(DAY),
     "inside": lambda ann: ann["limits"].update(day=DAY, night=1),
     "one of several": lambda ann: ann.update(balance=6, at=DAY),
-    "removed besides": lambda ann: ann.pop("log") and ann.update(at=DAY),
+    "removed besides": remove_one_and_add_another,
     "loop": lambda ann: ann.update(me=ann),
 }
 
@@ -565,8 +570,12 @@ def test_a_node_that_restarts_all_the_time_has_the_data_of_one_that_never_does(s
 def answer(node: Node, step: Callable[..., Any], word: str, number: int) -> str:
     """Run this step as a command, and return its error message, or "" if it succeeds."""
     rng = Random(number)
+
+    def handler(node: Node, words: list[str]) -> None:
+        step(node.data, words[1], rng)
+
     try:
-        run(node, lambda node, words: (step(node.data, words[1], rng), None)[1], word)
+        run(node, handler, word)
     except (TypeError, KeyError) as error:
         return str(error)
     return ""

@@ -119,7 +119,12 @@ def test_a_python_exception_ends_the_script_and_reaches_the_caller() -> None:
 
 def test_functions_of_python_get_plain_values() -> None:
     given: list[Any] = []
-    run, _ = made(note=lambda *values: given.extend(values) or (True, b"x", 1.5, None))
+
+    def note(*values: Any) -> tuple[Any, ...]:
+        given.extend(values)
+        return True, b"x", 1.5, None
+
+    run, _ = made(note=note)
     text = "local ok, text, half = host.note(1, 1.5, 'a', nil, false, {}, 2^70)"
     assert run(f"{text} return {{text, half * 2}}") == (True, ["x", 3])
     assert given == [1, 1.5, b"a", None, False, None, 2.0**70]

@@ -12,6 +12,7 @@ from pyraft_fast._tools.replay.forecast import forecast
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._versions import completion
 from pyraft_fast.machines._versions import release as releases
+from tests.support.spies import spy
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.releases import account, holding, release, renting
 
@@ -52,7 +53,7 @@ def test_the_work_of_filling_grows_only_with_the_items(monkeypatch) -> None:
         before = Bench(machine({"t": dict[str, old]})).migrate()
         before(lambda m: m.t.update({str(number): old(number) for number in range(count)}))
         bench, seen = Bench(machine({"t": dict[str, new]}), before=before), []
-        monkeypatch.setattr(releases, "get_untracked", lambda *at: seen.append(1) or dict.get(*at))
+        monkeypatch.setattr(releases, "get_untracked", spy(dict.get, seen))
         assert forecast(bench.store, bench.versions, {})["refused"] == []
         return len(seen)
 

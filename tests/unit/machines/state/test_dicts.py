@@ -69,7 +69,12 @@ def test_a_dict_can_be_filed_and_then_replaced() -> None:
 
 @pytest.mark.parametrize("make", [copy, deepcopy])
 def test_a_copy_keeps_its_items(make: Any) -> None:
-    assert filled()(lambda m: (make(m.a), m.a.clear())[0]) == {"x": 2, "y": 1}
+    def copy_and_clear(m: Any) -> Any:
+        copied = make(m.a)
+        m.a.clear()
+        return copied
+
+    assert filled()(copy_and_clear) == {"x": 2, "y": 1}
 
 
 def test_an_assigned_dict_keeps_the_declared_default() -> None:

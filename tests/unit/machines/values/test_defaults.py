@@ -67,7 +67,12 @@ def test_recording_a_class_runs_none_of_its_factories() -> None:
 
     kind = account(("lot", int, field(default_factory=factory)))
     run = Bench(machine({"t": dict[str, kind]}))
-    factory.__code__ = (lambda: MADE.append(1) or 0).__code__
+
+    def counting_factory():
+        MADE.append(1)
+        return 0
+
+    factory.__code__ = counting_factory.__code__
     assert run.migrate().lineage.entry.schema and not MADE
 
 

@@ -136,7 +136,12 @@ def test_whatever_is_not_stored_as_it_was_given_is_logged(caplog) -> None:
 def test_a_snapshot_keeps_no_change_to_a_field_that_was_never_set() -> None:
     bench = Bench(machine({"fees": list[int]}))
     bench.lineage.transaction.is_snapshot = True
-    assert bench.directly(lambda m: (m.fees.append(5), m.fees)[1]) == []
+
+    def append_and_read(m: Any) -> Any:
+        m.fees.append(5)
+        return m.fees
+
+    assert bench.directly(append_and_read) == []
 
 
 def test_a_record_of_another_class_must_not_lose_a_renamed_field() -> None:

@@ -24,7 +24,10 @@ node, dealer, used = FakeNode(), Dealer(1), []
 node.store.level = 5
 families = [*FAMILIES, *MORE]
 commands = [[*map(str, family(dealer))] for family in families for _ in range(300)]
-sys.addaudithook(lambda event, given: event in ("open", "import") and used.append(given[0]))
+def note_use(event, given):
+    if event in ("open", "import"):
+        used.append(given[0])
+sys.addaudithook(note_use)
 for words in commands:
     node.ask(*words)
 node.run("eval", "return cjson.encode(cmsgpack.unpack(cmsgpack.pack({bit.bor(1, 2)})))", "0")

@@ -15,6 +15,7 @@ import uvloop
 
 from pyraft_fast._server.clients import acceptor
 from pyraft_fast._server.clients.acceptor import ClientPort
+from tests.support.spies import spy
 from tests.unit.server.socket_world import DrivenLoop, Recorder, world_on
 
 
@@ -107,10 +108,7 @@ def test_without_descriptors_nobody_comes_in_for_a_while(
 ) -> None:
     monkeypatch.setattr(acceptor, "PAUSE_SECONDS", 0.01)
     waits: list[Any] = []
-    wait = ClientPort._pause_accepting
-    monkeypatch.setattr(
-        ClientPort, "_pause_accepting", lambda *what: waits.append(what) or wait(*what)
-    )
+    monkeypatch.setattr(ClientPort, "_pause_accepting", spy(ClientPort._pause_accepting, waits))
     inside, client = port.connect(), socket.socket()
     world.peers.append(client)
     assert port.serves(inside)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._server.clients import waiters
+from tests.support.spies import spy
 from tests.unit.server.fake import eventually, running, service
 
 CLIENTS = 40
@@ -15,9 +16,8 @@ CLIENTS = 40
 def test_an_element_does_not_make_every_waiter_check_its_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    looks: list[int] = []
-    look = waiters._capacity
-    monkeypatch.setattr(waiters, "_capacity", lambda *words: looks.append(1) or look(*words))
+    looks: list[tuple[object, ...]] = []
+    monkeypatch.setattr(waiters, "_capacity", spy(waiters._capacity, looks))
     with running(tmp_path) as node, node.client() as client:
         clients = [node.client() for _ in range(CLIENTS)]
         for number, waiter in enumerate(clients):

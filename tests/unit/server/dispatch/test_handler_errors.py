@@ -115,7 +115,11 @@ def test_a_deferred_reply_names_its_handler_in_an_encoding_error(tmp_path: Path)
 
 
 def test_a_check_for_idleness_cannot_change_the_command(tmp_path: Path) -> None:
-    @idle(lambda node, words: words.pop() and NotImplemented)
+    def drop_last_word(node: Any, words: Any) -> Any:
+        words.pop()
+        return NotImplemented
+
+    @idle(drop_last_word)
     def do_take(node: Any, words: Any) -> Any:
         return words[1:]
 

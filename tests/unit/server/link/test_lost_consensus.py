@@ -79,7 +79,14 @@ def test_a_gap_is_closed_by_sending_again_in_order(tmp_path: Path) -> None:
 def test_resend_repeats_what_is_not_applied(tmp_path: Path) -> None:
     log = FakeLog()
     dropped: set[int] = set()
-    log.fault = lambda start, batch: "" if batch in dropped else dropped.add(batch) or "drop"
+
+    def drop_each_batch_once(start: int, batch: int) -> str:
+        if batch in dropped:
+            return ""
+        dropped.add(batch)
+        return "drop"
+
+    log.fault = drop_each_batch_once
     with running(tmp_path, log) as node, node.client() as client:
         client.send("SET k 1", "GET k")
         while not log.proposals:

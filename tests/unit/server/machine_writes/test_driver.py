@@ -9,6 +9,7 @@ from pyraft_fast._ipc.pipe import BatchToExecute
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast.future import Future
+from tests.support.spies import spy
 from tests.unit.server.fake import FakeLog, eventually, running, service
 
 
@@ -42,7 +43,7 @@ def test_writes_do_not_join_an_entry_that_the_pipeline_has_sent_since(tmp_path: 
         eventually(lambda: service(node).availability.is_current)
         shard, consensus, added = service(node).shard, node.consensus(), []
         consensus.propose = lambda *batch: True  # it has room, and consensus has yet to take it
-        consensus.add = lambda *commands: not added.append(commands)
+        consensus.add = spy(lambda *_: True, added)
 
         def write() -> None:
             service(node).call(Call(["incr", "n"], 0, Future()))

@@ -22,6 +22,7 @@ from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast.errors import StartError, StorageError, TryAgain
 from pyraft_fast.future import Future
 from tests.support.platform import LINUX_ONLY
+from tests.support.spies import spy
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service
 
 
@@ -309,9 +310,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
                 patch.setattr(
                     serving.saving,
                     "_loop",
-                    SimpleNamespace(
-                        call_later=lambda *args: timers.append(args) or call_later(*args)
-                    ),
+                    SimpleNamespace(call_later=spy(call_later, timers)),
                 )
                 for future in futures[:-1]:
                     serving.saving.want(future, None)

@@ -53,7 +53,12 @@ class LeaderWithLease:
         """The serving thread has timers, so it may hold a lock at any moment."""
         found: list[Future | None] = []
         run, lease = service(self.node).direct.run, parse_level("lease")
-        eventually(lambda: found.append(run(["look"], lease)) or found[-1] is not None)
+
+        def has_run() -> bool:
+            found.append(run(["look"], lease))
+            return found[-1] is not None
+
+        eventually(has_run)
         return found[-1]
 
 
@@ -128,8 +133,13 @@ def test_a_read_does_not_wait_for_a_slow_handler_in_its_callers_thread(
     bench: LeaderWithLease,
 ) -> None:
     is_running, may_go_on = threading.Event(), threading.Event()
-    bench.body = lambda: is_running.set() or may_go_on.wait(60)
-    bench.node.engine.calls.submit(["look"])
+
+    def block() -> bool:
+        is_running.set()
+        return may_go_on.wait(60)
+
+    bench.body = block
+    bench.node.engine.submit(["look"])
     assert is_running.wait(60)
     answer = bench.read()
     is_early = answer.done()
@@ -255,7 +265,12 @@ def test_a_forked_child_does_not_take_its_new_thread_for_a_reading_one(
 ) -> None:
     """Its threads reuse the ids of the parent's, and would read the copy of the data."""
     is_reading, may_go_on = threading.Event(), threading.Event()
-    bench.body = lambda: is_reading.set() or may_go_on.wait(60)
+
+    def block() -> bool:
+        is_reading.set()
+        return may_go_on.wait(60)
+
+    bench.body = block
     reader = threading.Thread(target=bench.read_directly)
     reader.start()
     assert is_reading.wait(60)

@@ -283,14 +283,20 @@ def expected(data: dict[str, Any], words: list[str]) -> Any:
     """A model of Redis' replies to these few commands."""
     name, key = words[0], words[1]
     if name == "SETNX":
-        return 0 if key in data else data.update({key: words[2]}) or 1
+        if key in data:
+            return 0
+        data[key] = words[2]
+        return 1
     if name == "DEL":
         return 0 if data.pop(key, None) is None else 1
     if name == "GET":
         return data.get(key)
     if name == "SADD":
         members = data.setdefault(key, set())
-        return 0 if words[2] in members else members.add(words[2]) or 1
+        if words[2] in members:
+            return 0
+        members.add(words[2])
+        return 1
     if name == "SREM":
         if words[2] not in data.get(key, ()):
             return 0
