@@ -144,6 +144,8 @@ def check_round(cluster: Cluster, loads: list[CrashWriter], number: int) -> None
 
 @pytest.mark.timeout(60 + 60 * ROUNDS)
 def test_no_acknowledged_write_is_lost(cluster: Cluster) -> None:
+    """The oracle is each client's record of its acknowledged writes. A write that got no answer may
+    or may not have taken effect."""
     rng = random.Random(SEED)
     written = failed = 0
     for number in range(ROUNDS):

@@ -151,6 +151,7 @@ def history(request, tmp_path_factory):
 
 @pytest.mark.parametrize("first", range(1, PARTS + 1))
 def test_every_moment_is_restored_exactly_and_takes_writes(nodes, history, first):
+    """The oracle is what we read from the old cluster just before or just after that entry."""
     rng = random.Random(first)
     old, seen = history
     (program,) = old.program

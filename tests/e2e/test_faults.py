@@ -35,6 +35,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_histories_are_linearizable_under_each_fault(
     cluster: Cluster, fault: str, judged: Judged
 ) -> None:
+    """The oracle is the linearizability checker, which must find one order of all operations that
+    explains every reply."""
     rng = random.Random(f"{SEED} {fault}")
     verdict = one_round(
         cluster, fault, [FAULTS[fault]], rng, STALL_SECONDS, think_seconds=THINK_SECONDS

@@ -99,6 +99,8 @@ def settled(three: Cluster, amount: int) -> bool:
 
 
 def test_all_nodes_report_the_same_changes_across_restarts(three: Cluster) -> None:
+    """The nodes are each other's oracle. Their feeds must be equal from the latest of their
+    starting points on, and each must be in order."""
     rng = random.Random(1)
     for node in three.nodes * 2:
         write(three, rng, 60)
@@ -120,6 +122,7 @@ def test_all_nodes_report_the_same_changes_across_restarts(three: Cluster) -> No
 
 
 def test_a_node_that_catches_up_reports_the_whole_state_to_its_readers(three: Cluster) -> None:
+    """The nodes that stayed up are the oracle: each node's feed must add up to the same state."""
     rng = random.Random(2)
     write(three, rng, 20)
     node = three.follower()

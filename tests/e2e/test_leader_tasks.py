@@ -208,4 +208,6 @@ def ended(diary: Diary, token: int) -> list[Line]:
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_the_tasks_of_two_nodes_never_run_at_once_for_long(tmp_path: Path, seed: int) -> None:
+    """The oracle is the shared file in which the tasks record when they run. After each fault, a
+    task must start with a newer token."""
     rounds(tmp_path, 20, seed)

@@ -122,6 +122,8 @@ def greetings_of(shop: Cluster, node: Node) -> int:
 
 
 def test_all_nodes_have_the_same_state_also_from_a_snapshot(shop: Cluster) -> None:
+    """The leader is the oracle. A follower is killed halfway through the random writes, and must
+    end with the leader's state after it has caught up."""
     rng = random.Random(7)
     clients = [node.client() for node in shop.nodes]
     for number in range(600):

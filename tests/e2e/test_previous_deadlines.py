@@ -53,6 +53,8 @@ def expired_keys(subscriber):
 
 
 def test_a_replay_and_a_mixed_cluster_expire_the_same_keys(tmp_path):
+    """The oracle is a leader that runs release 0.8. A follower with today's code replays its log,
+    and must announce the same expired keys in the same order."""
     (tmp_path / "program.py").write_text(PROGRAM)
     rng, made = random.Random(1), Cluster(tmp_path, 3, [str(tmp_path / "program.py")])
     channel = "__keyevent@0__:expired"

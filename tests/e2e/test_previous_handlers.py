@@ -55,6 +55,8 @@ def write(rng, client):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_replay_and_a_mixed_cluster_have_the_results_of_0_9(tmp_path, seed):
+    """The oracle is a leader that runs release 0.9. A follower with today's code replays its log,
+    and must reach the same data without a repair."""
     (tmp_path / "program.py").write_text(PROGRAM)
     rng, made = random.Random(seed), Cluster(tmp_path, 3, [str(tmp_path / "program.py")])
     with ExitStack() as stack:

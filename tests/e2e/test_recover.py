@@ -41,6 +41,8 @@ def voters(node: Node) -> str:
 def test_a_survivor_becomes_a_cluster_that_others_join(
     three: Cluster, nodes: Callable[..., Node], survivor_is: str
 ) -> None:
+    """The clients' history must stay linearizable when reads from the survivor are added to it, and
+    again with reads from the nodes that join later."""
     rng = random.Random(survivor_is)
     name = f"recover-{survivor_is}"
     with Load(name, three.nodes, rng, think_seconds=THINK_SECONDS) as load:

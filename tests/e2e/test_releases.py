@@ -112,6 +112,8 @@ class ReleaseCallers:
 
 @pytest.mark.parametrize("seed", sample(1, range(8)))
 def test_three_releases_in_any_order_lose_nothing(tmp_path: Path, seed: int) -> None:
+    """The callers count their additions. Each seat must hold all that were acknowledged, and at
+    most the uncertain ones besides."""
     rng = random.Random(seed)
     with cluster(tmp_path, 3, "--digests", "all", program=program(tmp_path, First)) as made:
         eventually(lambda: not refusal(made.leader(), "seats.fill", 0, ITEMS))

@@ -34,6 +34,8 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
 
 @pytest.mark.parametrize("kind", ON_RIGS)
 def test_histories_are_linearizable_under_each_fault(rig: Rig, kind: str, judged: Judged) -> None:
+    """The oracle is the linearizability checker, which must find one order of all operations that
+    explains every reply."""
     rng = random.Random(f"{SEED} {kind}")
     timely = kind in PARTITIONS
     verdict = one_round(

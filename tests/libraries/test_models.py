@@ -108,6 +108,8 @@ def changes_in(cls: Any) -> list[tuple[str, str]]:
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("package", PACKAGES)
 def test_a_public_class_is_exact_or_its_user_is_told(package: str, caplog) -> None:
+    """A class must either return its samples unchanged, be refused, or cause a warning. A warning
+    about a class that changes nothing fails the test too."""
     exact_min, tried_max = PACKAGES[package]
     classes = classes_in(package)
     random.Random(1).shuffle(classes)

@@ -54,6 +54,8 @@ def test_the_seeds_have_every_kind_of_difference() -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_broken_repair_fails_the_run(bug: str) -> None:
+    """We break the repair on purpose. Within 300 seeds, one of the simulator's rules about diverged
+    nodes must notice."""
     rules = "notices that it differs|the same data|is suspended|person|is on record"
     with made(Edit(*BUGS[bug])), pytest.raises(Violation, match=rules):
         for seed in range(1, 301):

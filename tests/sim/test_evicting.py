@@ -41,7 +41,10 @@ def used_bytes(_: Footprint) -> int:
 @pytest.mark.long
 @pytest.mark.parametrize("first", STARTS)
 def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch, first: int) -> None:
-    """Memory is always short. Only expiring keys are evicted, and no client checks those."""
+    """Memory is always short. Only expiring keys are evicted, and no client checks those.
+
+    The oracle is the simulator's check that all nodes hold the same data at the end.
+    """
     chosen = []
     choose = Policy.choose
 

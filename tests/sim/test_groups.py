@@ -58,6 +58,7 @@ def test_histories_are_linearizable_while_slots_move(first):
 @pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_broken_move_is_noticed(bug, monkeypatch):
+    """We break the move on purpose. Within 30 seeds, one of the simulator's rules must notice."""
     monkeypatch.setattr(*BUGS[bug])
     rules = r"linearizable|one owner|left behind|every move ends|as a whole|a client may see"
     rules += "|a move raises no alarm|slots wait|only in group 0|no item is lost"

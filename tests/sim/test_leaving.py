@@ -36,6 +36,8 @@ def pause_serving(machine: Machine, seconds: float) -> None:
 
 @pytest.mark.parametrize("seed", sample(3, range(40)))
 def test_nobody_is_left_in_doubt_by_a_removal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every write appends its own text to one key. At the end, the text of an acknowledged write
+    must be there once, and that of a failed write not at all."""
     monkeypatch.setattr(turn, "SLICE_SECONDS", -1.0)
     monkeypatch.setattr(turn, "TAKE_BYTES", 500)
     rng = Random(seed)

@@ -78,6 +78,8 @@ def test_a_job_that_starts_over_does_not_switch_twice(monkeypatch: pytest.Monkey
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(40))
 def test_every_acknowledged_write_survives(seed: int) -> None:
+    """Each call adds one euro to a seat, in the unit of its release. Each seat must hold all
+    acknowledged additions, and at most the uncertain ones besides."""
     rng = Random(seed)
     with QuietCluster(
         3, digests="sampled", log_max=rng.choice((20, 1000)), tail_entries=0

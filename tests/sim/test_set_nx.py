@@ -17,6 +17,8 @@ SEEDS = 60 if IS_LONG else 4
 
 
 def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The oracle is the simulator's linearizability check. Its clients' SETNX is sent as SET ...
+    NX, and the reply is translated back."""
     call, answered, queue = clients.SimCall, clients.Clients._answered, reader.Reader.write_noop
     skipped = []
 

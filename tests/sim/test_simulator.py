@@ -51,6 +51,7 @@ def command(*arguments: str, hash_seed: str = "0") -> subprocess.CompletedProces
 
 @pytest.mark.timeout(600)
 def test_seeds_are_clean() -> None:
+    """The oracles are the simulator's own checks, which `tests.sim` describes."""
     found = command("-m", "tests.sim", "--seeds", str(SEEDS), "--jobs", "2", "--features", "")
     assert found.returncode == 0, found.stderr
     assert any(line.startswith(f"{SEEDS} seeds, ") for line in found.stdout.splitlines())
@@ -61,6 +62,7 @@ def test_seeds_are_clean() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 101 if IS_LONG else 3))
 def test_seeds_with_random_features_are_clean(seed: int) -> None:
+    """The oracles are the simulator's own checks; `simulate` raises if one of them fails."""
     assert simulate(seed, Options(features=None)).features
 
 

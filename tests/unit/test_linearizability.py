@@ -228,6 +228,8 @@ def random_history(rng: random.Random) -> list[Operation]:
 
 
 def test_the_search_agrees_with_trying_everything() -> None:
+    """The oracle is `by_trying_all`, a brute-force search. Both verdicts must be common, or a
+    checker that always says the same would pass."""
     rng = random.Random(20261123)
     accepted = 0
     for _ in range(3000):

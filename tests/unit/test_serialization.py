@@ -72,6 +72,8 @@ def outcome(function: Callable[[Any], Any], given: Any) -> object:
 
 
 def test_random_values_and_damaged_bytes_have_the_same_outcome_in_both_codecs() -> None:
+    """The oracle is the log's compiled codec. Both must give the same result or the same kind of
+    error."""
     rng, encoded, decoded = Random(48), 0, 0
     for _ in range(1500):
         value = random_value(rng)

@@ -175,6 +175,8 @@ def repair_twice(cluster):
     ],
 )
 def test_data_stay_exact(tmp_path, monkeypatch, redis_client, seed, is_long, is_lowered):  # noqa: F811
+    """The oracles are a real Redis for commands and plain Python for handlers. The same data go
+    through restarts, a restore, an import and a move, and are compared after each."""
     rng = random.Random(seed)
     path, size = tmp_path / "program.py", 3 if is_long else 1
     path.write_text(draw_program(rng))

@@ -48,6 +48,7 @@ class PlainRows(Rows, name="plain"):
 
 @pytest.mark.parametrize("seed", sample(1, range(10)))
 def test_clear_agrees_with_single_removals_while_writes_are_in_flight(seed):
+    """The oracle is `PlainRows`, which gets the same calls and must give the same answers."""
     rng = random.Random(seed)
     with Cluster(machines=[Rows, PlainRows]) as cluster:
         cluster.run_until(lambda: not cluster.client().send("plain.change", "").error)

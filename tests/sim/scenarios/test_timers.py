@@ -87,6 +87,8 @@ def test_a_timer_whose_result_stalls_each_leader_for_seconds_gets_through() -> N
 
 @pytest.mark.parametrize("seed", sample(1, range(3)))
 def test_each_timer_runs_once_while_leaders_die_and_hang(seed: int) -> None:
+    """The machine records every run of a timer. Each timer must have exactly one, which is never
+    early and less than two seconds late."""
     rng = random.Random(seed)
     with Cluster(machines=[Alarms], seed=seed) as cluster:
         client = cluster.client()

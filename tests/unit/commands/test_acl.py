@@ -123,6 +123,8 @@ def is_plain(node: FakeNode, words: list[str]) -> bool:
 
 @pytest.mark.parametrize("seed", sample(2, range(40)))
 def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
+    """A real Redis gets the same random rules, and must allow and refuse the same commands. It must
+    also build an equal user from the rules that we store."""
     require_version(their, "Redis 7.0", because="later ones flag every user with sanitize-payload")
     rng, node = random.Random(seed), new_node()
     answer(their, "acl", "deluser", "u")

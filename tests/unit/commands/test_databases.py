@@ -14,6 +14,8 @@ from pyraft_fast.errors import StorageError
 
 
 def test_keyspaces_that_exchange_their_keys_stay_dicts() -> None:
+    """The oracle is a pair of plain dicts, which trade places whenever the keyspaces exchange their
+    keys."""
     rng = random.Random(1)
     ours = [Keyspace(), Keyspace()]
     plain: list[dict[Any, Any]] = [{}, {}]

@@ -58,6 +58,8 @@ def ask(node: FakeNode, words: list[str]) -> None:
 
 @pytest.mark.parametrize("kind", TYPES)
 def test_no_command_answers_with_a_python_exception(kind: str) -> None:
+    """There is no model of the replies here. Any reply will do, as long as no exception escapes
+    from the command."""
     rng, node, failures = random.Random(kind), Telling(), {}
     node.store.agree(Agreement(LEVEL))
     node.store.changes.choose_events("AE")

@@ -38,6 +38,8 @@ def used(uses: Uses, hot: range, rounds: int, seed: int) -> None:
 @pytest.mark.parametrize("name", ["allkeys-lru", "allkeys-lfu"])
 @pytest.mark.parametrize("seed", range(3))
 def test_hot_keys_stay(name: str, seed: int) -> None:
+    """Eviction samples keys, so the bound is statistical. Blind eviction would keep about half of
+    the hot keys, and we demand more than 85 %."""
     hot = range(KEYS // 10)
     store, policy, rng = store_of(KEYS), Policy.of(name), random.Random(seed)
     uses = Uses(policy.how == "lfu", 1, seed)

@@ -17,6 +17,7 @@ from tests.unit.commands.fake_node import FakeNode
 
 @pytest.mark.parametrize(("name", "most"), [("sin", 9.0), ("cos", 9.0), ("asin", 1.0)])
 def test_sines_are_right(name: str, most: float) -> None:
+    """The oracle is the `math` module, up to rounding errors."""
     rng = random.Random(4)
     angles = [rng.uniform(-most, most) * 10 ** rng.randint(-5, 0) for _ in range(5000)]
     for angle in [*angles, 0.0, 0.5, -0.5, 1.0, -1.0]:
@@ -95,6 +96,7 @@ def scatter(node: FakeNode, rng: random.Random, center, degrees: float, count: i
 @pytest.mark.parametrize("degrees", sample(2, [0.1, 100, 0.00001, 3]))
 @pytest.mark.parametrize("center", [(13.4, 52.5), (0, 0), (180, -30), (-70, 85)])
 def test_the_nearest_places_are_the_first_of_all(node: FakeNode, center, degrees: float) -> None:
+    """The oracle is the same search without COUNT, which sorts all places in the area."""
     rng = random.Random(1)
     scatter(node, rng, center, degrees, 1000)
     km = str(degrees * 100)

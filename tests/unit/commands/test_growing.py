@@ -54,6 +54,7 @@ def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: in
 @pytest.mark.skipif(not layout_holds, reason="Python resizes the table itself")
 @pytest.mark.parametrize("kind", KINDS)
 def test_keys_that_come_and_go_need_no_larger_table(kind: str) -> None:
+    """A plain dict gets the same changes, and must end with the same items in the same order."""
     rng, data = random.Random(kind), Keyspace()
     keys = [KINDS[kind](number) for number in range(35_000)]
     model = dict.fromkeys(keys, 0)

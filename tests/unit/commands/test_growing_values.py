@@ -76,6 +76,7 @@ def add_number(fields, rng):
 @pytest.mark.parametrize("change", [replace_last, refill, delete_some, add_number])
 @pytest.mark.parametrize("seed", range(5))
 def test_a_program_may_change_the_dict_between_any_two_steps(change, seed):
+    """A plain dict gets the same changes, and must end with the same items in the same order."""
     rng, data, model, changes = Random(seed), Keyspace(), {}, 0
     data["h"] = {}
     with using({"growing_positions_min": 1}):

@@ -124,6 +124,8 @@ def test_writes_do_not_see_fields_that_await_their_removal() -> None:
 
 
 def test_an_entry_removes_the_same_few_fields_after_a_restart() -> None:
+    """The oracle is a node that never restarts. A second node restarts from its data every seven
+    commands, and must give the same replies and hold the same items."""
     rng, node = random.Random(1), upgraded(FakeNode())
     twin, removals = restarted(node), 0
     for turn in range(1500):
@@ -291,6 +293,7 @@ def test_small_hash_is_packed_and_still_expires(node: FakeNode) -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_counts_and_walks_hide_exactly_the_due_fields(seed: int) -> None:
+    """The oracle is a plain dict of the fields' deadlines, which we consult at each millisecond."""
     rng, node, ends = random.Random(seed), upgraded(FakeNode()), {}
     for _ in range(1500):
         field, end_ms = str(rng.randrange(600)), START_MS + rng.randint(1, 200)

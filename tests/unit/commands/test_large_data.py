@@ -65,6 +65,8 @@ def string_command(rng: Random, size: int) -> list[str]:
 def test_strings_changed_in_place_match_redis_and_unpacked_ones(
     redis_client: Any, kind: str, size: int, level: int
 ) -> None:
+    """A real Redis is the oracle for the replies. A node that never packs its values is the oracle
+    for the digests and the snapshot."""
     node, unpacked, rng = node_at(level), node_at(level), Random(size + level)
     unpacked.data.pack(-1)
     redis_client.flushall()
@@ -135,6 +137,7 @@ def test_default_pages_grow_with_the_keyspace(options: str, size: int) -> None:
 
 
 def test_dbsize_leaves_out_few_or_many_expired_keys() -> None:
+    """The oracle is `check_ttl`, asked about every key in turn."""
     node, rng = FakeNode(), Random(1)
     node.store.agree(Agreement(level=3, shift_ms=3))
     for at in range(300):  # these are in the same order as their deadlines

@@ -172,7 +172,11 @@ def test_snapshots_and_copies_are_those_of_any_list() -> None:
 
 @pytest.mark.parametrize("seed", sample(2, range(12)))
 def test_commands_answer_as_for_a_list_of_a_program(seed: int) -> None:
-    """A plain list that a handler has stored stays plain unless something is pushed or popped."""
+    """A plain list that a handler has stored stays plain unless something is pushed or popped.
+
+    The oracle is a node that starts with such a list. A node that starts with a `LongList` must
+    give the same replies and digests.
+    """
     rng = Random(seed)
     nodes = [FakeNode(), FakeNode()]
     items = [f"v{rng.randrange(500)}" for _ in range(3000)]

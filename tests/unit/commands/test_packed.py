@@ -303,6 +303,8 @@ def run_noted(node: FakeNode, command: Command) -> tuple[Any, int, Any]:
     "family", [*FAMILIES, *MORE, None], ids=lambda f: getattr(f, "__name__", "all")
 )
 def test_commands_do_the_same_whatever_lies_packed(family: Any, seed: int) -> None:
+    """The oracle is a node that packs nothing. A node that packs all it can must match it in its
+    results, its watches and its snapshots."""
     dealer, rng = Dealer(seed), Random(seed)
     nodes = [FakeNode(), FakeNode()]
     for node, warm_max in zip(nodes, (ALL, NONE), strict=True):
@@ -382,6 +384,8 @@ def shown_type(value: Any) -> str:
 
 @pytest.mark.parametrize("seed", sample(20, range(300)))
 def test_programs_see_the_same_whatever_lies_packed(seed: int) -> None:
+    """The same random handlers run on three stores that pack more or less eagerly. Their answers,
+    digests and snapshots must be equal after every command."""
     programs = [Program(ALL, seed), Program(1, seed), Program(NONE, seed)]
     for turn in range(60):
         seen = []

@@ -110,6 +110,8 @@ def observed(node: FakeNode, command: Command, is_digested: bool) -> list[Any]:
 @pytest.mark.parametrize("seed", sample(1, range(12)))
 @pytest.mark.parametrize("family", [hashes, sets, zsets, lists], ids=lambda f: f.__name__)
 def test_views_do_what_unpacked_collections_do(family: Any, seed: int) -> None:
+    """The oracle is a node that packs nothing. The other node packs its values again before each
+    command."""
     dealer, rng = WideDealer(seed), Random(seed)
     nodes = viewing, _ = [node_with(warm_max, LEVEL - seed % LEVEL) for warm_max in (0, -1)]
     for node in nodes:

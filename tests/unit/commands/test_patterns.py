@@ -61,6 +61,7 @@ def dealt(rng: random.Random) -> list[str]:
 
 @pytest.mark.parametrize("seed", sample(2, range(5)))
 def test_patterns_find_what_they_find_in_lua(node: FakeNode, seed: int) -> None:
+    """The oracle is Lua's own string library, which runs the same script outside a node."""
     rng = random.Random(seed)
     words = [word for _ in range(2000) for word in dealt(rng)]
     lua = LuaRuntime(encoding="latin-1")

@@ -147,6 +147,7 @@ def with_long_words(name: str, rng: Random) -> Iterator[list[str]]:
 @pytest.mark.parametrize("seed", sample(1, range(6)))
 @pytest.mark.parametrize("setup", SETUPS)
 def test_every_command_does_the_same_with_a_long_word_anywhere(setup: str, seed: int) -> None:
+    """The oracle is a node that gets and stores only str; see `Twins`."""
     rng = Random(f"{setup} {seed}")
     twins = Twins()
     names = [name for module in MODULES for name in module.COMMANDS]
@@ -176,6 +177,7 @@ def streams(dealer: Dealer) -> list[str]:
 @pytest.mark.parametrize("seed", sample(1, range(30)))
 @pytest.mark.parametrize("level", [LEVEL - 1, LEVEL])
 def test_random_histories_do_the_same(level: int, seed: int) -> None:
+    """The oracle is a node that gets and stores only str; see `Twins`."""
     dealer = LongDealer(seed)
     rng = dealer.rng
     twins = Twins(level)

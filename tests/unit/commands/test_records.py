@@ -111,6 +111,8 @@ def test_a_large_record_is_imported_in_pieces(node, make):
 
 
 def test_a_damaged_typed_part_is_refused_or_can_be_stored(node):
+    """The checksum is made to fit, so the damage reaches the decoder. Whatever RESTORE accepts must
+    come back unchanged from a snapshot."""
     rng, refused = random.Random(1), 0
     sound = dump_record(Record({"a": (1, RedisSet([2])), 3: [None]}, {"a": 2**45}))[:-FOOTER_BYTES]
     for _ in range(3000):

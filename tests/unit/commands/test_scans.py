@@ -90,7 +90,11 @@ def step(walk: Walk, replica: Replica, count: int) -> bool:
 def test_no_scan_misses_a_key_that_stays(
     seed: int, mixed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """This holds across nodes, restarts and changes, however few keys are ordered at a time."""
+    """This holds across nodes, restarts and changes, however few keys are ordered at a time.
+
+    Each `Walk` starts with all keys, and strikes out those that are deleted. The scan must return
+    the rest.
+    """
     rng = Random(seed)
     monkeypatch.setattr(thresholds, "scan_step_keys", rng.choice([5, 40, 300, 10_000]))
     replicas = [Replica(1 if mixed else 2, mixed and nid == 0) for nid in range(3)]
@@ -153,6 +157,8 @@ def test_a_few_long_elements_come_in_pages() -> None:
 
 
 def test_a_scripts_pages_do_not_depend_on_the_history_of_the_index() -> None:
+    """The oracle sorts all keys afresh for each page, while the node keeps its order up to date as
+    keys come and go."""
     rng, node, cursor = random.Random(1), FakeNode(), 0
     for turn in range(150):
         for number in range(rng.choice([1, 30, 300])):

@@ -92,6 +92,7 @@ def test_any_bytes_are_unpacked_or_refused_alike(data: bytes) -> None:
 @given(number=st.integers(0, 2**63 - 1))
 @example(number=2**62 + 513)
 def test_an_integer_of_eight_bytes_becomes_the_nearest_number(code: bytes, number: int) -> None:
+    """The oracle is Python's own conversion from int to float."""
     script = "return string.format('%.17g', cmsgpack.unpack(ARGV[1]))"
     shown_number = NEW.run("eval", script, "0", text(code + number.to_bytes(8, "big")))
     assert float(shown_number) == float(number)

@@ -131,6 +131,7 @@ def released_text(number: float) -> str:
 
 
 def test_a_number_has_the_text_that_level_6_gave_it() -> None:
+    """The oracle is `released_text`. Scripts in old logs must replay with the same texts."""
     rng = Random(1)
     numbers = [2.0**power for power in range(-1074, 1024)]
     for _ in range(10 * CALLS):

@@ -146,6 +146,8 @@ def test_a_result_that_contains_itself_is_refused(node: FakeNode) -> None:
 
 @pytest.mark.parametrize("command", ["scan", "sscan set", "hscan hash", "zscan scores"])
 def test_pages_are_complete_and_the_same_on_every_node(node: FakeNode, command: str) -> None:
+    """The oracle is a restarted copy of the node, which has cached no order. Together, the pages
+    must also contain every name that is left."""
     names = [f"m{n}" for n in random.Random(1).sample(range(2000), 2000)]
     pairs = [word for name in names for word in (name, "1")]
     node.run("mset", *pairs)

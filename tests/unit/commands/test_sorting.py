@@ -77,6 +77,8 @@ def table_length(first: str, second: str) -> int:
 
 
 def test_a_long_subsequence_is_as_long_as_can_be(node: FakeNode) -> None:
+    """The oracle for the length is `table_length`. The answer must also be a subsequence of both
+    texts."""
     rng = random.Random(3)
     for size in (10, 300, 900):
         first, second = ("".join(rng.choices("abcd", k=k)) for k in (300, size))

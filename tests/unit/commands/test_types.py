@@ -241,6 +241,7 @@ def by_bytes(pair: tuple[str, float]) -> tuple[float, bytes]:
 
 @given(st.lists(st.tuples(zmembers, scores | st.none()), max_size=25))
 def test_sorted_set_orders_by_score_then_bytes(todo: list[tuple[str, float | None]]) -> None:
+    """The oracle is a plain dict of scores, which we sort at the end."""
     twin: dict[str, float] = {}
     ours = SortedSet()
     for member, score in todo:

@@ -199,6 +199,7 @@ VALUES = st.recursive(
 
 @given(VALUES)
 def test_a_storable_value_survives_a_snapshot(value: Any) -> None:
+    """A value that the check accepts must have the same digest and type after it is reloaded."""
     if _keyspace.storable_with_enums(value):
         assert _keyspace.digest(reloaded(value)) == _keyspace.digest(value)
         assert type(reloaded(value)) is type(value)
@@ -206,6 +207,8 @@ def test_a_storable_value_survives_a_snapshot(value: Any) -> None:
 
 @given(VALUES)
 def test_a_refused_value_would_not_survive_a_snapshot(value: Any) -> None:
+    """The check must not be too strict: reloading a value that it refuses must fail or change the
+    value. Values with NaN are exempt."""
     if not _keyspace.storable_with_enums(value):
         try:
             after = reloaded(value)
@@ -555,6 +558,8 @@ def grown(value: Any, more: Any, rng: Random) -> None:
 
 @pytest.mark.parametrize("seed", sample(15, range(60)))
 def test_a_node_that_restarts_all_the_time_has_the_data_of_one_that_never_does(seed: int) -> None:
+    """The oracle is a node that keeps its objects. The other node reloads every value after each
+    command, so anything that a snapshot loses shows as a difference."""
     steady, restarting = Node(), Node()
     chooser = Random(seed)
     for number in range(60):

@@ -95,6 +95,7 @@ def test_every_flipped_bit_in_prefix_and_header_is_noticed() -> None:
 
 
 def test_noise_raises_protocol_error_or_waits() -> None:
+    """Random bytes must never yield a frame, nor raise anything but `ProtocolError`."""
     rng = random.Random(7)
     for _ in range(2000):
         reader = FrameReader()

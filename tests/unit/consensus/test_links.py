@@ -215,6 +215,8 @@ def test_a_link_leaves_a_frozen_process_for_the_one_that_has_called_from_elsewhe
 
 
 def test_garbage_on_the_peer_port_hurts_nobody() -> None:
+    """After 60 connections with noise or a damaged greeting, the real peer's link must still
+    deliver, and must never have gone down."""
     one, two = Host("n1"), Host("n2")
     rng = random.Random(3)
 

@@ -196,6 +196,8 @@ def check_found(folder: Path, run: LogWriterRun, is_whole: bool) -> None:
 def test_submitted_writes_are_found_after_a_restart(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The run records what the log should hold after each job. The files must match the last of
+    these states, or, if a write may have failed, any state since the last reported job."""
     rng = Random(seed)
     fails = rng.random() < 0.4
     monkeypatch.setattr(FailingWalWriter, "fails_at", rng.randint(1, 20) if fails else 0)

@@ -45,6 +45,8 @@ def finish_checks(cluster):
 
 @pytest.mark.parametrize("seed", sample(6, range(200)))
 def test_handlers_agree_with_plain_python(seed):
+    """The oracle is `PlainNode`, which runs the same generated handlers on plain Python objects.
+    The answers and the contents must be equal."""
     rng, plain = Random(seed), PlainNode()
     sources = [draw_handler(rng) for _ in range(HANDLERS)]
     handlers = [compiled(source) for source in sources]

@@ -213,6 +213,8 @@ def test_more_than_the_room_cannot_be_claimed() -> None:
 @settings(max_examples=examples(300), deadline=None)
 @given(st.integers(0, 40), st.binary(max_size=60))
 def test_noise_is_refused_or_is_a_message(number: int, payload: bytes) -> None:
+    """Any payload must either raise `ProtocolError`, or decode to one message that survives another
+    round trip."""
     try:
         messages = decode(frame(number, payload))
     except ProtocolError:

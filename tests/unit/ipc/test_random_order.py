@@ -34,6 +34,8 @@ def kept(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, PER_TEST))
 def test_nothing_is_lost_between_the_two_processes(first: int) -> None:
+    """`ProcessPair` checks each run itself. Whenever both processes have become idle, no work may
+    be left over."""
     for seed in range(first, first + PER_TEST):
         try:
             ProcessPair(seed).run()

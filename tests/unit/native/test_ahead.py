@@ -128,7 +128,10 @@ def test_a_finalizer_may_empty_the_dict_in_the_midst() -> None:
 
 
 def test_prefetching_does_not_change_the_replies_of_hashes(tmp_path: Path) -> None:
-    """The commands share one pipeline, so that their keys are looked up ahead."""
+    """The commands share one pipeline, so that their keys are looked up ahead.
+
+    The oracle is a plain dict for each hash.
+    """
     rng = random.Random(5)
     hashes: dict[str, dict[str, str]] = {
         "small": {str(number): "old" for number in range(3)},

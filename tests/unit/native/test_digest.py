@@ -273,6 +273,8 @@ class Told(dict[Any, Any]):
 
 @pytest.mark.parametrize("seed", range(150))
 def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
+    """The oracle is a plain dict that reports each operation to the twin's book. Both must arrive
+    at the same digest for every command."""
     notes = KeyTracker()
     data, deadlines = Keyspace(notes), Deadlines(notes)
     book = digest_twin.Book()

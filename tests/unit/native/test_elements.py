@@ -85,6 +85,8 @@ def churn(rng: Random, data: Data) -> None:
 def test_all_keys_come_in_the_order_of_their_hashes_whatever_has_become_of_the_dict(
     seed: int,
 ) -> None:
+    """The oracle is the dict itself: a walk must return each of its keys once, sorted by
+    `place_of`."""
     rng = Random(seed)
     order, data = HashOrder(), dict.fromkeys(map(str, range(rng.choice([0, 3, 2000]))))
     for _ in range(40):
@@ -180,6 +182,7 @@ def mixed() -> Data:
     "make", [lambda: vars(Object()), mixed, lambda: dict.fromkeys(map(str, range(1000)))]
 )
 def test_keys_are_found_by_rank(make: Callable[[], Data], gone: int) -> None:
+    """The oracle is `list(data)`, indexed by the same ranks."""
     data = make()
     for key in Random(gone).sample(list(data), min(gone, len(data) - 1)):
         del data[key]
@@ -195,6 +198,7 @@ def test_keys_are_found_by_rank(make: Callable[[], Data], gone: int) -> None:
 @pytest.mark.parametrize("kind", [list, deque, RedisList])
 @pytest.mark.parametrize("backwards", [False, True])
 def test_elements_of_lists_are_found(kind: Callable[..., Any], backwards: bool) -> None:
+    """The oracles are a list comprehension for `places_of`, and a slice for `between`."""
     rng = Random(5)
     values: list[Any] = ["a", "b", "\u00e9", "\u20ac", "", 1, 1.0, None, ("a",), b"a", "a" * 99]
     for size in (0, 1, 31, 32, 33, 64, 200, 700):

@@ -58,6 +58,7 @@ def state(items: Iterable[Any]) -> list[Any]:
 @settings(deadline=None)
 @given(st.lists(ITEMS, min_size=1, max_size=30))
 def test_grouped_and_single_items_load_into_the_same_store(items: list[Any]) -> None:
+    """The oracle is the general decoder, `unpackb`, on the same chunk."""
     count, payload = Chunks(items, SNAPSHOT_CHUNK_BYTES).take()
     assert count == len(items)
     assert state(ChunkItems(payload, TEXT)) == state(ChunkItems(payload)) == state(unpackb(payload))
@@ -66,6 +67,8 @@ def test_grouped_and_single_items_load_into_the_same_store(items: list[Any]) -> 
 @settings(deadline=None, max_examples=examples(1000))
 @given(st.lists(ITEMS, min_size=1, max_size=4), st.randoms(use_true_random=False))
 def test_damaged_chunks_are_read_as_by_the_general_decoder(items: list[Any], rng: Random) -> None:
+    """If the general decoder reads the damaged bytes as a list of lists, the chunk's reader must
+    load the same state. Otherwise it must raise `ProtocolError`."""
     damaged = bytearray(Chunks(items, SNAPSHOT_CHUNK_BYTES).take()[1])
     for _ in range(rng.randint(1, 3)):
         damaged[rng.randrange(len(damaged))] = rng.randrange(256)

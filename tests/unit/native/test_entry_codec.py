@@ -93,6 +93,8 @@ def edge() -> Edge:
 @settings(deadline=None, max_examples=examples(400))
 @given(VALUES)
 def test_values_come_back_and_every_judge_agrees(value: Any) -> None:
+    """Our encoder, its twin and the msgpack library must write the same bytes. Our decoder and the
+    library's must read the value back."""
     data = packb(value)
     assert data == entry_twin.packb(value)
     assert data == msgpack.packb(value, unicode_errors="surrogateescape")
@@ -117,6 +119,8 @@ def test_values_cut_at_every_byte_or_with_a_tail_are_refused(value: Any) -> None
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary())
 def test_any_bytes_have_the_same_outcome_as_in_the_twin(data: bytes) -> None:
+    """The decoder and its twin must both refuse the bytes, or return the same value. The msgpack
+    library must agree with any value that they return."""
     judge_values(data, Edge())
 
 
@@ -135,6 +139,7 @@ def test_the_corpus_is_not_empty() -> None:
 
 
 def test_a_short_run_of_the_fuzzer_finds_nothing(edge: Edge) -> None:
+    """The oracles are the twin and the msgpack library; see `fuzz_entry`."""
     rng = Random(20240229)
     for _ in range(4000 if IS_LONG else 1000):
         one_input(rng, edge)

@@ -78,6 +78,8 @@ def test_a_node_finds_its_own_calls_without_decoding_their_arguments():
 
 
 def test_no_bytes_of_a_caller_make_a_log_entry_unreadable():
+    """A packed argument goes into the log as the caller sent it. If we accept a damaged one, the
+    log's decoder must read the same value from it as `unpack_plain` does."""
     rng = random.Random(1)
     whole = pack_plain([[{"item": "pén", "n": [300, -70000, 1.5, None], 5: b"xy"}] * 2])
     kept = 0
@@ -96,6 +98,7 @@ def test_no_bytes_of_a_caller_make_a_log_entry_unreadable():
 
 
 def test_decimals_are_recognized():
+    """The oracle is a regular expression for the same grammar."""
     rng = random.Random(1)
     pattern = re.compile(r"-?([0-9]+(\.[0-9]+)?(E[+-][0-9]{1,9})?|Infinity)")
     pieces = ["-", "1", "23456", "7890", ".", "E+", "E-", "E", "Infinity", "NaN", "\0", "٣"]

@@ -28,6 +28,8 @@ def test_it_counts_characters_as_python_does_at_any_position() -> None:
 
 @pytest.mark.parametrize("seed", sample(2, range(20)))
 def test_it_cannot_be_told_from_its_str(seed: int) -> None:
+    """The oracle is the str that the same bytes decode to. Each function must give the same result
+    for both."""
     rng = Random(seed)
     for count in (0, 300, 4096, 4097, 8192, 8193, 16384, 16385, 40_000) * 4:
         pieces = rng.choices(rng.sample(PIECES, rng.randint(1, 3)), k=count)

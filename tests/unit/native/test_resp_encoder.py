@@ -198,6 +198,8 @@ def test_every_type_has_its_form(of: Any, value: Any, two: bytes, three: bytes) 
 
 @pytest.mark.parametrize(("value", "two", "three"), CASES, ids=shown)
 def test_hiredis_reads_one_reply(value: Any, two: bytes, three: bytes) -> None:
+    """The encoder must write the twin's bytes, in RESP2 and in RESP3. hiredis must read them as one
+    reply, unless they exceed its own limits."""
     judge_value(value, Random(0))
 
 
@@ -427,6 +429,8 @@ def test_the_twin_and_hiredis_agree(value: Any) -> None:
 
 @given(st.lists(st.binary(max_size=300), min_size=1, max_size=20))
 def test_any_bytes_survive_the_way_in_and_out(words: list[bytes]) -> None:
+    """The words go through our parser and our encoder, and hiredis must read the original bytes
+    from the reply."""
     parser, reader = Parser(), hiredis.Reader()
     parser.feed(encode_command(words))
     (command,) = parser.take()

@@ -437,11 +437,14 @@ CALLS = st.lists(
 @settings(max_examples=examples(200), deadline=None)
 @given(CALLS)
 def test_both_implementations_answer_alike_on_either_side(calls: list[tuple[str, int]]) -> None:
+    """The same calls run with the ring or its twin on either side, and all answers must match."""
     assert compare(calls, SIZE) == ""
 
 
 @pytest.mark.parametrize("seed", sample(6, range(0, 200, 10)))
 def test_the_ring_withstands_random_use_and_corrupt_memory(seed: int) -> None:
+    """Random calls must get the twin's answers. Once the shared memory is overwritten, the only
+    error allowed is `InvariantError`; see `fuzz_ring`."""
     for number in range(seed, seed + 10):
         assert fuzz_round(number) == ""
 

@@ -10,6 +10,8 @@ from tests.unit.raft.chaos import Chaos
 
 @pytest.mark.parametrize("first", sample(1, range(1, 101, 10)))
 def test_invariants_hold_whatever_happens(first: int) -> None:
+    """The oracles are the rules in `invariants`. The cluster must also recover once the faults are
+    healed."""
     for seed in range(first, first + 10):
         try:
             Chaos(seed).run()

@@ -462,6 +462,8 @@ def test_a_new_candidate_waits_out_the_promise_of_the_others() -> None:
 
 @pytest.mark.parametrize("first", sample(1, range(1, 21, 2)))
 def test_no_lease_lies_whatever_happens(first: int) -> None:
+    """The oracle is the highest commit index of any node. Each read must cover all that was
+    committed before it began, and so must each published lease while it lasts."""
     for seed in range(first, first + 2):
         try:
             LeaseChaos(seed).run()

@@ -227,6 +227,8 @@ def test_jobs_of_the_disk_are_reported_in_order_and_may_be_reported_together() -
 def test_5_3_agreement_is_found_as_by_walking_back(
     steps: list[int], index: int, term: int, data: st.DataObject
 ) -> None:
+    """The oracle steps back one entry at a time, until it reaches the floor or an entry whose term
+    is not too high."""
     terms = [sum(steps[: n + 1]) // 3 + 1 for n in range(len(steps))]
     on_disk = data.draw(st.integers(0, len(terms)))
     log = founded(log_of(terms[:on_disk]))
@@ -255,6 +257,8 @@ OPERATIONS = st.lists(
 @given(OPERATIONS)
 @settings(max_examples=examples(300), deadline=None)
 def test_the_log_equals_a_plain_list(operations: list[tuple[str, int, int]]) -> None:
+    """The oracle is a plain list of terms. The log must return the same entries, whether it has
+    them in memory or in storage."""
     shelf = Shelf()
     log = EntryLog(shelf, bytes_max=600)
     log.set_base_membership(Membership(0))

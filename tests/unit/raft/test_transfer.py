@@ -160,6 +160,8 @@ def test_3_10_only_one_transfer_runs_at_a_time() -> None:
 
 
 def test_3_10_nothing_written_during_a_transfer_is_lost() -> None:
+    """The leader accepts 16 writes, and none once the transfer has begun. The commit index must
+    pass them all, and another node must lead."""
     for seed in range(20):
         cluster = Cluster(3, seed=seed)
         leader = cluster.wait_for_leader()

@@ -164,6 +164,8 @@ def test_a_changed_run_whose_worker_died_comes_again_with_the_new_body() -> None
 
 
 def test_moved_and_cancelled_jobs_leave_nothing_behind(monkeypatch) -> None:
+    """The oracle is a dict of each job's hour. There must be one alarm for each hour in use, and
+    exactly the jobs of the first hour must come due."""
     monkeypatch.setattr(schedule, "PART_NAMES_MAX", 2)
     with Cluster(Schedule, nodes=1) as cluster:
         jobs, rng, hours = cluster[Schedule], random.Random(1), {}

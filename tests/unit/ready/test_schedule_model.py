@@ -41,6 +41,8 @@ def clock_changes(zone: ZoneInfo) -> list[datetime]:
 
 @pytest.mark.parametrize("seed", sample(4, range(200)))
 def test_jobs_come_due_as_in_a_plain_model(seed: int) -> None:
+    """The oracle is `Job`, which computes each next time with `datetime`. After every step, the
+    jobs that are due and all next times must match."""
     rng, jobs = random.Random(seed), dict[str, Job]()
     zone = ZoneInfo(ZONES[seed % len(ZONES)])
     start = rng.choice(clock_changes(zone) or [datetime(2026, 6, 1, tzinfo=timezone.utc)])

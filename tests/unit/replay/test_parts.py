@@ -22,6 +22,7 @@ DATA = st.dictionaries(KEYS, st.integers(0, 2), max_size=40)
 def test_the_keys_that_differ_are_found_whatever_their_order(
     one: dict[Any, int], other: dict[Any, int], size: int
 ) -> None:
+    """The oracle compares the two dicts key by key. No key may be reported twice."""
     both = (states.blocks(data.items(), size) for data in (one, other))
     found = states.differing(*both)
     wanted = {key for key in {**one, **other} if one.get(key) != other.get(key)}

@@ -172,6 +172,8 @@ VALUES = st.one_of(
 def test_any_store_comes_back(
     data: dict[str, Any], deadlines: dict[str, int], item: int, chunk: int
 ) -> None:
+    """The loaded store must equal the original, and must write the same file again. A snapshot that
+    is copied item by item must load alike."""
     store, disk = Store(), FakeDisk()
     for key, value in data.items():
         store.put(key, value)

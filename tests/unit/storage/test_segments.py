@@ -66,6 +66,8 @@ def test_a_group_is_read_as_it_was_written(drawn):
 @settings(deadline=None, max_examples=examples(300))
 @given(groups, st.data())
 def test_one_wrong_byte_never_looks_torn(drawn, data):
+    """Recovery may drop a torn group, so damage must not pass for one. If the wrong byte changes
+    what is read, the group must be broken, and not blank."""
     records, offset = drawn
     good, end = placed(records, offset)
     at = data.draw(st.integers(offset, end - 1))
@@ -80,6 +82,8 @@ def test_one_wrong_byte_never_looks_torn(drawn, data):
 @settings(deadline=None, max_examples=examples(300))
 @given(groups, st.data())
 def test_sectors_that_did_not_arrive_look_torn(drawn, data):
+    """A crash leaves some sectors as zeros, and the group must then count as blank or as absent. We
+    exempt a lost sector that had only one byte other than zero."""
     records, offset = drawn
     good, end = placed(records, offset)
     first, last = offset // SECTOR, (end - 1) // SECTOR
@@ -277,6 +281,8 @@ def test_entries_are_found_after_millions_of_segments(sequence: int) -> None:
 
 @given(st.lists(st.tuples(st.integers(0, 12), st.integers(1, 3)), max_size=60))
 def test_positions_know_where_the_living_entries_are(steps):
+    """The oracle is a dict from index to position, in which a new entry replaces all entries from
+    its index on."""
     positions = Positions(1)
     model: dict[int, tuple[int, int]] = {}
     sequence, offset = 1, 0

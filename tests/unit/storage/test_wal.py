@@ -148,6 +148,8 @@ def test_long_entries_are_read_together_as_far_as_they_fit():
 
 @pytest.mark.parametrize("ahead", [HEADER_SIZE, 500, 65536])
 def test_entries_of_any_length_are_read_as_far_as_they_fit(ahead, monkeypatch):
+    """The oracle adds up the lengths of the records that were written. A read returns as many as
+    fit, but at least one."""
     monkeypatch.setattr(reader, "READ_AHEAD_BYTES", ahead)
     rng = random.Random(ahead)
     driver = opened(FakeDisk(), 8192)

@@ -243,6 +243,7 @@ def crash_everywhere(seed: int, stride: int = 1) -> int:
 
 @pytest.mark.parametrize("seed", sample(1, range(12)))
 def test_the_log_survives_a_power_loss_at_every_step(seed):
+    """After each power loss, `Driver` checks that the log is as last synced, or newer."""
     assert crash_everywhere(seed) > 20
 
 
@@ -297,6 +298,8 @@ def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: in
 @example(35893, 80)
 @given(st.integers(100, 1 << 32), st.integers(1, 200))
 def test_the_log_survives_a_power_loss_in_any_random_history(seed, at):
+    """`Driver` keeps a model of every state of the log. Each `open` checks that the log is in the
+    last synced state or a later one."""
     disk = FakeDisk(seed ^ at)
     driver = Driver(disk, 4096)
     disk.crash_at = at

@@ -116,6 +116,9 @@ class Pair(NamedTuple):
     ],
 )  # fmt: skip
 def test_every_type_of_arguments_has_values(kind: Any) -> None:
+    """The oracle is msgspec: each generated value must convert to plain data and back to the type
+    without a change."""
+
     @given(values_of(kind))
     def look(value: Any) -> None:
         plain = msgspec.to_builtins(value, builtin_types=(bytes,))

@@ -62,6 +62,8 @@ def run(bench: Bench, calls: list[list[Any]]) -> list[Any]:
 
 @pytest.mark.parametrize("seed", sample(4, range(10)))
 def test_a_write_sees_changes_in_flight_as_if_they_were_stored(seed: int) -> None:
+    """The oracle is a second machine that runs the same calls one at a time, so that each call
+    finds the earlier ones stored."""
     rng, together, alone = random.Random(seed), Bench(Box), Bench(Box)
     ways = ["set", "add", "move", "pop", "expire", "fail"] * 3 + ["refill"]
     for second in range(20):

@@ -184,6 +184,8 @@ def test_a_node_that_is_behind_repeats_nothing(world: FeedNode) -> None:
 def test_readers_of_any_pace_come_to_the_same_state(
     world: FeedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The oracle is the whole state, as a new reader gets it. A reader that keeps up gets the whole
+    state only once, and one that falls out of the buffer gets it again."""
     monkeypatch.setattr(feeds, "FEED_CHANGES_MAX", 20)
     rng = random.Random(7)
     readers = [(world.changes(), pace) for pace in (1.0, 0.3, 0.05, 0.01)]

@@ -53,6 +53,8 @@ def test_assigning_to_an_index_points_to_its_table() -> None:
 
 
 def test_an_index_agrees_with_sorting_the_table(small_steps: None) -> None:
+    """The oracle sorts and filters the whole table for each query. Commands that fail and restarts
+    come in between, and must not disturb the index."""
     kind = machine({"t": Table[str, Offer]}, {"order": Index("t", "row", "price")})
     rng, run = random.Random(2), Bench(kind)
 
@@ -120,6 +122,7 @@ def test_a_wrong_index_is_refused_at_the_start(index: Any, message: str) -> None
 
 @pytest.mark.parametrize("value", [int, int | None])  # stored as it is, and as msgpack
 def test_an_index_follows_writes_while_it_is_built(small_steps: None, value: Any) -> None:
+    """The oracle is the table itself, sorted by value and key once the index is complete."""
     kind, rng = machine({"t": dict[int, value]}, {"order": Index("t")}), random.Random(3)
     old = Bench(kind)
     old(lambda m: m.t.update({key: rng.randrange(50) for key in range(200)}))

@@ -20,6 +20,7 @@ from tests.unit.machines.bench import Bench, Flight, machine
 
 @pytest.mark.parametrize("seed", sample(2, range(20)))
 def test_two_layers_act_like_a_sorted_set(seed: int) -> None:
+    """The oracle is one plain set that gets the changes of both layers."""
     rng, entries = random.Random(seed), SortedEntries()
     everything = [b"%04d" % number + b"." * 60 for number in range(1000)]
     model = set(rng.sample(everything, 900))
@@ -167,6 +168,7 @@ class CheckedDepot(Depot, name="depot"):
 @pytest.mark.parametrize("kind", [Depot, WeighedDepot, CheckedDepot])
 @pytest.mark.parametrize("seed", sample(1, range(30)))
 def test_calls_behind_others_in_flight_act_as_if_those_were_stored(kind: Any, seed: int) -> None:
+    """The oracle is a second machine that applies each result before it computes the next."""
     rng, benches = random.Random(seed), (Bench(kind), Bench(kind))
     together, alone = map(Flight, benches)
     for turn in range(30):
@@ -183,6 +185,7 @@ def test_calls_behind_others_in_flight_act_as_if_those_were_stored(kind: Any, se
 
 
 def test_dropped_results_leave_no_trace_in_an_index() -> None:
+    """The oracle is a second machine that never computed the dropped call."""
     flight, fresh = Flight(Bench(Depot)), Flight(Bench(Depot))
     for seed in range(3):
         flight.compute(["depot.play", seed, 20])

@@ -111,6 +111,8 @@ def test_drops_still_empties_a_dict_of_the_same_or_an_unrelated_type(new: Any) -
 
 @pytest.mark.parametrize("level", [4, LEVEL])
 def test_each_item_is_converted_once_between_commands_and_restarts(level: int) -> None:
+    """The oracle is a plain dict of cents. An item that was converted twice, or not at all, would
+    have another amount."""
     rng, old = random.Random(5), filled(level)
     old(lambda m: m.seats.expire("s0", 60))
     model = {f"s{number}": 100 * number for number in range(300)}

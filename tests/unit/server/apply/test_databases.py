@@ -69,6 +69,8 @@ def state(node: FakeNode) -> Any:
 def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
     tmp_path: Path, redis_client: Any, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A real Redis is the oracle for the replies. The first node is then the oracle for two more:
+    one starts from its snapshot, and the other replays its log."""
     monkeypatch.setattr(ClientWatches, "second_passed", lambda self: None)  # so it logs no entries
     redis_client.flushall()
     port = redis_client.connection_pool.connection_kwargs["port"]

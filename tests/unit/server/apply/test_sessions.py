@@ -51,6 +51,8 @@ def test_sessions_of_members_that_left_are_forgotten() -> None:
 
 
 def test_any_shuffle_with_duplicates_applies_a_prefix_in_order() -> None:
+    """However the batches arrive, those that count as fresh must be numbered 1, 2, 3 and so on,
+    without a gap or a repeat."""
     rng = random.Random(5)
     for _ in range(300):
         stream = [number for number in range(1, 9) for _ in range(rng.randint(1, 3))]

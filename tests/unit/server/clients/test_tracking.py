@@ -101,7 +101,10 @@ def test_invalidations_match_those_of_redis(tmp_path: Path, redis_client: Any, s
 
 @pytest.mark.parametrize("seed", sample(2, range(4)))
 def test_no_client_caches_a_stale_value(tmp_path: Path, seed: int) -> None:
-    """Several clients have reads and writes in flight at the same time."""
+    """Several clients have reads and writes in flight at the same time.
+
+    The oracle is the writer's MGET. After a PING, all that a client still caches must match it.
+    """
     rng = random.Random(seed)
     keys = [f"k{number}" for number in range(6)]
     with running(tmp_path) as node, contextlib.ExitStack() as clients:

@@ -59,6 +59,7 @@ def outcome(cluster, *words):
 
 @pytest.mark.parametrize("seed", sample(2, range(30)))
 def test_generated_commands_leave_the_same_data_as_from_a_client(seed):
+    """The oracle is a second node that gets each command directly instead of through a handler."""
     dealer, rng = random_commands.Dealer(seed), random.Random(seed)
     families = [*random_commands.FAMILIES * 2, *random_data_commands.FAMILIES]
     direct, nested = (Cluster(handlers=[forward], nodes=1) for _ in range(2))

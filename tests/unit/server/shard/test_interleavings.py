@@ -129,4 +129,6 @@ def run(seed: int, folder: Path, patch: pytest.MonkeyPatch) -> InterleavedNode:
 def test_invariants_hold_in_any_order_of_events(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The oracle is a model of the log, with which the clients' records are compared; see
+    `interleaving`."""
     run(seed, tmp_path, monkeypatch)

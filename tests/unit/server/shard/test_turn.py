@@ -25,6 +25,8 @@ from tests.support.turn_world import LOW_BOUNDS, ME, START, ScriptedNode
 
 @pytest.mark.from_source
 def test_compiled_modules_behave_like_their_sources() -> None:
+    """Each script gives a digest of everything observable. The oracle is the digest from the Python
+    sources, and a child process computes that of the compiled modules."""
     code = (
         "from pyraft_fast._server.clients import connection\n"
         "assert connection.__file__.endswith('.so')\n"

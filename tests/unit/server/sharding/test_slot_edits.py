@@ -112,6 +112,8 @@ def write(source, rng, lines):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_keys_arrive_as_they_are_whatever_is_written_meanwhile(groups, monkeypatch, seed):
+    """The oracle is the source. Once the move is finished, the target must hold the same data, with
+    deadlines shifted to its own clock."""
     (source, target), rng = groups, Random(seed)
     monkeypatch.setattr(chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2])
     monkeypatch.setattr(edits, "PIECE_BYTES", (100, 10_000)[seed // 2])
@@ -209,6 +211,8 @@ hpexpireat H 4000000000000 fields 1 @|hpexpire H 5# GT fields 1 @|pexpire H 9000
 
 @pytest.mark.parametrize("seed", range(6))
 def test_a_hash_with_lifetimes_is_copied_once_and_arrives_as_it_is(groups, monkeypatch, seed):
+    """The oracle is the source. The target must end with the same fields, and with their deadlines
+    shifted to its own clock."""
     (source, target), rng = groups, Random(seed)
     monkeypatch.setattr(chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2])
     fill(source)

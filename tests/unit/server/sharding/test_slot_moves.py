@@ -198,6 +198,8 @@ def test_scripts_stay_in_their_slot_however_often_they_call_a_command(moving):
 
 
 def test_routes_agree_with_the_keys_of_commands_that_count_them():
+    """The oracle is `keys_of`: a route must give the one slot of those keys, or say that they have
+    none or several."""
     rng, table = Random(1), bytearray(16384)
     names = [name for name, one in SPECS.items() if one.keys.count_at and keys.has_keys(name)]
     pool = ["0", "1", "1", "2", "3", "9", "10", "01", "-1", "", "é", 1, b"1", "{k}a", "{k}b", "x"]
@@ -233,6 +235,7 @@ def test_every_command_on_data_has_a_rule():
 
 
 def test_slots_of_keys_follow_the_specification():
+    """The oracle is the rule of Redis Cluster, written out with the standard library's CRC16."""
     rng = Random(1)
     for _ in range(3000):
         key = bytes(rng.choices(b"{}ab\0\xc3\xa9", k=rng.randrange(8)))

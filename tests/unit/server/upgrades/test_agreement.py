@@ -84,6 +84,8 @@ KNOWN = st.dictionaries(st.sampled_from("abc"), OFFERS, min_size=1)
 def test_an_agreement_is_stable_and_every_node_can_run_it(
     offers: dict[str, dict[str, tuple[HandlerVersion, ...]]], me: str
 ) -> None:
+    """Every node must be able to run each version that is agreed on. Agreeing again on the same
+    offers must change nothing."""
     known = programs(**offers)
     now = agree({}, known, (), me)
     for name, said in now.items():

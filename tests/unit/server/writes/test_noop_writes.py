@@ -335,6 +335,8 @@ def drawn(rng: random.Random) -> list[str]:
 def test_pipelines_are_answered_as_one_by_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, batch_max: int, level: str
 ) -> None:
+    """The oracle is `expected`, which runs the commands one by one on a plain dict. The fake log
+    meanwhile delays and repeats batches."""
     monkeypatch.setattr(bounds, "batch_commands_max", batch_max)
     rng = random.Random(f"idle {seed} {batch_max} {level}")
     log = FakeLog()

@@ -58,6 +58,8 @@ def test_filling_in_the_creators_cannot_blow_up_a_request() -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_damaged_requests_do_no_harm(seed: int) -> None:
+    """A request that is malformed or refused must change nothing, and the znodes must always form a
+    tree; see `fuzz_zookeeper`."""
     rng = Random(seed)
     assert not any(difference(rng) for _ in range(20))
 
