@@ -99,9 +99,11 @@ class Agent:
         replica, state, siblings = self.replica, self._router.state, self._router.siblings
         if replica.is_stopped:
             return
+
         is_busy = not (state and state.cluster) or state.unfinished or state.stale or state.shares
         self._is_resting = not is_busy
         self._timer = replica.loop.call_later(TICK_SECONDS if is_busy else REST_SECONDS, self._tick)
+
         if state is not None and replica.settings.group_number not in (None, state.number):
             replica.host.fail(f"this node belongs to group {state.number}; correct --group", 2)
         elif state is None or not state.cluster:
@@ -113,9 +115,11 @@ class Agent:
                 if siblings is not None and group in siblings.addresses:
                     self._start(f"sibling {group}", partial(siblings.follow, group))
             self._spread_leaders(state, self.gossip.report().down)
+
             is_locked = replica.is_current and replica.settings.password is not None
             if is_locked and shared.is_open(self._router.store):
                 self._start("close", partial(self.links.call, FIRST, "close"))
+
             if replica.is_leading:
                 if needs_newer_level(replica):
                     replica.want_level(GROUPED_HANDLERS)
@@ -178,6 +182,7 @@ class Agent:
             raft_cluster = self.replica.host.engine.status.members.cluster
             update = ListingUpdate(listing.token, listing.members, raft_cluster=raft_cluster)
             self._start("update", partial(self._update_listing, state.number, update))
+
         for group, report in self._router.topology.reports.items():
             if report.is_serving and report.version > state.directory.version:
                 self._start("pull", partial(pull, group))
@@ -224,6 +229,9 @@ class Agent:
             self._start("export", partial(mover.export, replica, self.links))
         if state.stale:
             self._start("sweep", partial(mover.sweep, replica))
+
+        # A target imports from one source at a time, so a dead source would block all others.
+        # Giving up is safe even if that source is frozen, because our log decides.
         if state.incoming is not None:
             token, number = state.incoming.attempt.token, state.incoming.attempt.number
             progress = token, number, state.incoming.chunks
@@ -242,6 +250,7 @@ class Agent:
         voters = sorted(member["nid"] for member in replica.members() if member["role"] == "voter")
         if replica.settings.group_count == 1 or len(voters) < 2:
             return
+
         wanted = voters[state.number % len(voters)]
         if replica.leader == wanted:
             self._hand_over_at = None

@@ -75,6 +75,7 @@ def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
 
 
 def _take_key(stores: list[Store], touched: DirtyKeys, key: Hashable) -> bytes:
+    # The value that we pack now contains all writes so far, so its queued edits must not be sent.
     touched.keys.pop(key, None)
     touched.followed.pop(key, None)
     try:
@@ -146,9 +147,11 @@ def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
         names.append(key_of(plain))
         for number, *value in values:
             by_database[number].append((names[-1], *value))
+
     databases = store.databases
     if max(by_database, default=0) >= databases.count:
         raise CommandError(f"the target has only {databases.count} databases")
+
     _delete(store, names)
     for number, items in by_database.items():
         databases.change(number, ENTRY, partial(_put_keys, items, ahead_ms))

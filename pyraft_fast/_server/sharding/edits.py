@@ -142,6 +142,7 @@ class EditRecorder(DirtyKeys):
             elif _goes_by_fields(SPECS[name], kind):
                 self._add_fields(store, key, words[2:])
                 return
+
         for key, command in effects_of(SPECS[name], words, keys_of(name, words), result):
             command = decode_raw(command)
             if key not in keys:
@@ -206,6 +207,7 @@ class EditRecorder(DirtyKeys):
         if self._parts:
             part = self._parts.popleft()
             return packb(["part", part] if part else ["join"])
+
         key, mark, item = self._queue[0]
         edit = None
         if self.followed.get(key) is mark:
@@ -213,6 +215,8 @@ class EditRecorder(DirtyKeys):
                 edit = item if isinstance(item, bytes) else next(item, None)
             except CommandError as error:
                 raise unmovable(key, error) from None
+
+        # The pieces of a value stay at the head of the queue until the last has been taken.
         if edit is None or edit is item:
             self._queue.popleft()
             self.taken += 1
@@ -220,10 +224,11 @@ class EditRecorder(DirtyKeys):
                 self.queued_bytes -= len(item)
             else:
                 self._copies -= 1
+
         if edit is None or len(edit) <= 2 * PIECE_BYTES:
             return edit
         self._parts += (edit[at : at + PIECE_BYTES] for at in range(0, len(edit), PIECE_BYTES))
-        self._parts.append(b"")
+        self._parts.append(b"")  # becomes the `join`
         return None
 
 
@@ -236,6 +241,7 @@ def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
     kind = type(value)
     if kind not in COLLECTIONS:
         return iter([_pack_whole([*head, *freeze(value)])])
+
     if kind is Stream:
         first = _pack_whole([*head, STREAM, freeze_head(value)])
         return _packed(head, iter(value.entries.copy().blocks), _stream_of, first)
@@ -356,6 +362,7 @@ def _add(key: Hashable, ahead_ms: int, code: int, plain: object, store: Store) -
     if key not in store.data:
         store.load_item(key, code, plain, None)
         return
+
     value, piece = store.get_for_update(key), thaw(code, plain)
     if type(piece) is ExpiringHash:  # `value` is None if all that has arrived has expired
         value = value if type(value) is ExpiringHash else ExpiringHash(value or ())
@@ -379,6 +386,7 @@ def _add(key: Hashable, ahead_ms: int, code: int, plain: object, store: Store) -
 def _run(
     key: Hashable, ahead_ms: int, now_ms: int, wall_ms: int, words: Words, store: Store
 ) -> None:
+    # The write runs at the time that it had at the source, however long its edit was queued.
     clocks = store.now_ms, store.shift_ms
     store.now_ms, store.shift_ms = now_ms + ahead_ms, wall_ms - now_ms - ahead_ms
     try:

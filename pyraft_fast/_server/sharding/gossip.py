@@ -62,6 +62,7 @@ class Gossip:
             if member["nid"] != replica.leader
             and (is_down({"nid": nid}, member) or not member.get("ready", True))
         ]
+
         claims, version = self._topology.claims, state.directory.version
         report = Report(members, replica.is_current, down, claims, version, self._commands)
         report.script_steps = base_steps(replica.router.store.databases)
@@ -104,6 +105,7 @@ class Gossip:
                     topology.reports[group].is_serving = False
                     if not is_unlisted:
                         replica.host.log_warn(f"lost contact with {error}")
+
                 is_refused = group == FIRST and group in topology.lost and is_unlisted
                 if is_refused and not topology.is_removed:
                     topology.is_removed = True

@@ -110,6 +110,7 @@ def launch(argv: Sequence[str], args: argparse.Namespace) -> int:
     is_own = sys.argv[1:] == list(argv)  # then the same command line finds the same modules
     program = [sys.executable, *(sys.orig_argv[1:] if is_own else ["-m", "pyraft_fast", *argv])]
     commands = [[*program, *flags_of(args, number)] for number in range(args.raft_group_count)]
+
     awaited = {signal.SIGCHLD, signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
     if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # under nohup
         awaited.remove(signal.SIGHUP)
@@ -169,16 +170,20 @@ def _supervise(
                 continue
             nodes[number], started[number] = start(number), now
             del due[number]
+
         caught = take_signal(awaited, min([now + SIGNAL_SECONDS, *due.values()]) - now)
         if caught not in (None, signal.SIGCHLD):
             return
+
         for number, node in list(nodes.items()):
             if (status := node.poll()) is None:
                 continue
             if number == 0 or status == 0:
                 return
+
             del nodes[number]
             now = time.monotonic()
+            # The pauses are 1, 2, 4 ... 30 s, and start over once a node has run for 30 s.
             before = pauses[number] if now - started[number] < PAUSE_SECONDS_MAX else 0.0
             pauses[number] = min(max(2 * before, 1.0), PAUSE_SECONDS_MAX)
             due[number] = now + pauses[number]

@@ -88,9 +88,11 @@ class Links:
         failure: RaftException = ClusterDown(f"group {group} is not known")
         if state is None or (state.cluster and group not in state.directory.groups):
             raise failure
+
         receiver = state.directory.groups[group].token if state.cluster else ""
         words = "CALL", state.token, receiver, verb, payload
         watched = None if only or verb in NOT_REPEATED else group
+
         for address in [only] if only else self._addresses(group):
             try:
                 limit = LONG_CALL_SECONDS if len(payload) > MIB else seconds
@@ -99,6 +101,7 @@ class Links:
                 raise
             except RaftException as error:
                 self._failed.setdefault(group, {})[address] = self._replica.loop.time()
+                # If one member may have run the call, a refusal by the next must not hide that.
                 if not isinstance(failure, (Uncertain, Unlisted)):
                     failure = _failure_class(error)(f"group {group} at {address}: {error}")
                 if isinstance(error, Uncertain) and verb in NOT_REPEATED:

@@ -76,14 +76,17 @@ async def export(replica: Replica, links: Links) -> None:
         return
     if not state.queue:
         return
+
     with contextlib.suppress(RaftException):  # an unreachable target uses up an attempt
         move, version = state.queue[0], state.directory.version
         if not await links.call(move.target, "ready", state.attempts, move.slots, version):
             return
+
     number = await replica.log("export")
     attempt = replica.router.joined.export
     if attempt is None or attempt.number != number:
         return
+
     try:
         await Transfer(replica, links, attempt).run()
     except RaftException as error:
@@ -95,8 +98,12 @@ async def _end(replica: Replica, links: Links, attempt: Attempt, error: RaftExce
     message = ascii(str(error))[1:-1][:300]
     may_retry = isinstance(error, (*SURELY_NOT, Uncertain))
     move, number = attempt.move, attempt.number
+
+    # Our `freeze` may still be on its way into the log. If it gets there first, `abort` does
+    # nothing and `finish` ends the attempt. Otherwise it is the other way round.
     if move.phase != FROZEN:
         await replica.log("abort", number, message, may_retry)
+
     is_taken = await links.call(move.target, "settle", number, message, kind=bool)
     if is_taken:
         await links.announce([Claim(attempt.epoch, move.target, move.slots)])
@@ -128,8 +135,10 @@ class Transfer:
         if level < LEVEL_MIN or lacks_types:
             raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
         await check_target(replica, self._links, move.target)
+
         if level == own_level:  # or else an edit might mean something else there
             self._touched = self._editor
+        # Recording starts before the keys are listed, so no write can fall between the two.
         self._router.touched = self._touched
         try:
             await self._links.call(move.target, "import", attempt)
@@ -137,6 +146,7 @@ class Transfer:
             await check_target(replica, self._links, move.target)  # copying may have taken hours
             await self._links.announce([])  # opens the connections before the pause
             await self._copy_changes()
+
             # Let the commands that this node has admitted finish, so that none is overtaken.
             self._hold()
             await replica.catch_up()
@@ -144,12 +154,14 @@ class Transfer:
             self._editor.freeze(list(self._router.store.databases.selectable()))
             while not await self._send(self._touched, is_final=True):
                 pass
+
             # Clients that we send away ask any node where to go.
             await self._links.announce([Claim(attempt.epoch, move.target, move.slots)])
             await replica.log("finish", attempt.number, True, "", False)
         finally:
             self._router.touched = None
             replica.resume_clients()
+
         pause_ms = (replica.loop.time() - self._held_at) * 1000
         replica.host.log_info(
             f"slots {move.slots} have moved to group {move.target}, with a pause of "
@@ -183,9 +195,11 @@ class Transfer:
             while waiting or editor.is_copying or editor.taken < goal:
                 await self._copy(waiting)
             editor.meets_busy_keys = True
+
             is_short = self._place - place <= 1
             if is_short and self._behind <= chunks.CHUNK_ITEMS:
                 return
+            # We are losing if a round has shrunk the backlog by less than a quarter.
             self._is_losing |= self._behind > chunks.CHUNK_ITEMS and 4 * self._behind > 3 * count
 
     @property
@@ -214,6 +228,7 @@ class Transfer:
         _check_data(replica, self._loads)  # a snapshot skips entries, whose writes we would miss
         if self._router.joined.export is not attempt:
             raise TryAgain("the source has ended the attempt")
+
         with replica.host.data_lock:
             chunk = chunks.take_chunk(self._router.store, waiting, self._touched)
         is_last = is_final and not (waiting or self._editor.has_edits)

@@ -67,6 +67,7 @@ class Moves:
         state, staying, now_ms = self.state, self.state.staying, self.store.wall_ms
         if len(state.outgoing) + len(wanted) > MOVES_MAX:
             raise CommandError(f"a group can have at most {MOVES_MAX} unfinished moves")
+
         for target, slots in wanted:
             if slots - state.owned:
                 raise CommandError(f"this group does not own the slots {slots - state.owned}")
@@ -75,6 +76,7 @@ class Moves:
             if not self._is_target(target):
                 raise CommandError("the target must be another group that is not being removed")
             staying -= slots
+
         for target, slots in wanted:
             state.planned += 1
             name = node_id(f"{state.token} move {state.planned}")
@@ -101,6 +103,7 @@ class Moves:
         if not self._is_target(move.target):
             self._record(move, FAILED, "the target was removed")
             return 0
+
         state.attempts += 1
         move.phase, move.updated_ms = COPYING, self.store.wall_ms
         move.attempts_left -= 1
@@ -117,6 +120,7 @@ class Moves:
         export = self._exporting(number, COPYING)
         if export is None:
             raise TryAgain("the attempt has ended")
+
         for store in self.store.databases.selectable():
             store.catch_up()  # the target must learn of keys that reads have seen expire
             for watch, keys in store.watches.dump():
@@ -188,8 +192,10 @@ class Moves:
         state, incoming = self.state, self._importing(token, number)
         if incoming is None or place > incoming.chunks:
             raise TryAgain("the target has ended the attempt")
+        # `Links` repeats a call whose answer was lost, and an edit such as RPUSH must run once.
         if place < incoming.chunks:
             return
+
         put_chunk(self.store, chunk, incoming.ahead_ms)
         incoming.chunks += 1
         incoming.attempt.move.updated_ms = self.store.wall_ms
@@ -201,6 +207,7 @@ class Moves:
     def do_settle(self, token: str, number: int, message: str) -> bool:
         """Return whether an attempt has succeeded. If it has not, it never will."""
         state = self.state
+        # The attempt's `import` may still be on its way, and has to be refused when it arrives.
         state.closed[token] = max(number, state.closed.get(token, 0))
         if incoming := self._importing(token, number):
             state.incoming = None

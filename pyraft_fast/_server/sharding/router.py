@@ -151,6 +151,7 @@ class Router:
         before, self.state = self.state, state
         if HALTED not in self.table:
             self._frozen_at = self.gate.clock()
+
         self.table[:] = bytes([ELSEWHERE]) * SLOTS
         state.owned.mark(self.table, SERVED)
         if state.export is not None:
@@ -158,6 +159,7 @@ class Router:
             move.slots.mark(self.table, HALTED if move.phase == FROZEN else LEAVING)
         if state.incoming is not None:
             state.incoming.attempt.move.slots.mark(self.table, ARRIVING)
+
         self.topology.follow(state)
         self.gate.keyless.clear()
         if before is None:
@@ -227,6 +229,7 @@ class Router:
             return None
         if self.state is None or not self.state.cluster:
             return self._admit_early(caller, command)
+
         name, spec = command.name, command.spec
         slot = self.slot_of_call(command, words)
         if slot == NO_SLOT:
@@ -242,6 +245,7 @@ class Router:
             return unsupported(spec, words)
         if slot == CROSS_SLOT:
             return CrossSlot()
+
         status = self.table[slot]
         is_held = status == LEAVING and self.touched is not None and self.touched.holds_clients
         if (status == HALTED or is_held) and not caller.is_queueing:
@@ -249,6 +253,7 @@ class Router:
             seconds = WAIT_SECONDS - (self.gate.clock() - self._frozen_at) * (status == HALTED)
             moving = TryAgain(f"slot {slot} is moving to another group")
             return self._wait(caller, moving, max(seconds, BRIEF_WAIT_SECONDS))
+
         # This node may be behind its own group. Then a redirection would bounce back, so the
         # command goes on to the check that sees current data.
         may_be_ours = status == ARRIVING or self.topology.owners[slot] == self.state.number
@@ -304,12 +309,14 @@ class Router:
         touched = self.touched
         if touched is None:
             return run(node, words)
+
         keys = [key for key in keys_of(name, words) if self.table[slot_of(key)] == LEAVING]
         if keys and name == ONCE:  # the write that it wraps comes here too
             touched.sessions[session_of(words)] = None
         keys = [key for key in keys if not isinstance(key, (list, dict))]  # those are no keys
         if not keys or name == ONCE:
             return run(node, words)
+
         given = list(words)
         try:
             result = run(node, words)
@@ -341,6 +348,7 @@ class Router:
         """Run a program's function whose slot has been checked, and keep it in that slot."""
         if self.runs_handler:
             return run(node, words)
+
         slot, touched = route.slot(words), self.touched
         self._confine_script(slot)
         if writes and touched is not None and self.table[slot] == LEAVING:
@@ -348,6 +356,7 @@ class Router:
         else:
             self._guard.begin(slot, None)
         self.runs_handler = True
+
         try:
             result = run(node, words)
             if type(result) is Wait:
@@ -382,6 +391,7 @@ class Router:
             if self.runs_handler:
                 return CrossSlot(f"with several groups, a handler cannot call {name.upper()}")
             return CommandError(f"{name.upper()} is not allowed from scripts in cluster mode")
+
         error, slot = unsupported(spec, words), self.slot(name, words)
         if error is not None or slot == NO_SLOT:
             return error
@@ -391,6 +401,7 @@ class Router:
             return CommandError("Script attempted to access keys that do not hash to the same slot")
         if self.table[slot] > LEAVING:
             return CommandError("Script attempted to access a non local key in a cluster node")
+
         self._confine_script(slot)
         if name not in self.gate.script_routes and spec.group_refusal is None:
             self.gate.script_routes[name] = make_route(name, self._script_table)
