@@ -121,6 +121,7 @@ class ZkConnection(asyncio.Protocol):
         if self._task is not None:
             self._task.cancel()
         self._server.closed.add(self.traffic)
+
         with contextlib.suppress(Malformed):  # a program that exits does not wait for its close
             while self.epoch and (body := self._peek()) is not None:
                 self._take(body)
@@ -198,6 +199,7 @@ class ZkConnection(asyncio.Protocol):
                 self._start(asyncio.sleep(0))
         except RaftException as error:
             self._fail(error)
+
         self._flush()
         if self._transport.is_closing():
             return
@@ -248,6 +250,7 @@ class ZkConnection(asyncio.Protocol):
         if self._session is None and len(word := self._input[:4]) == 4 and word.isalpha():
             self._finish(self._server.answer_word(bytes(word)).encode())
             return False
+
         body = self._peek()
         if body is None:
             return False
@@ -256,6 +259,7 @@ class ZkConnection(asyncio.Protocol):
         if self._session is None:
             self._start(self._handshake(FieldReader(body)))
             return True
+
         xid, op = wire.REQUEST_HEADER.unpack_from(body)
         try:
             self._dispatch(xid, op, body)
@@ -313,12 +317,14 @@ class ZkConnection(asyncio.Protocol):
         try:
             zxid, replies = await self._send(self._server.tree.execute, batch)
         except OutOfMemory:
+            # The whole batch was refused. Its deletes go again, or nobody could free memory.
             frees = [*map(_only_deletes, batch)]
             deletes = [*itertools.compress(batch, frees)]
             zxid, done = await self._send(self._server.tree.delete, deletes) if deletes else (0, [])
             replies = [
                 done.pop(0) if is_allowed else (Code.QUOTA_EXCEEDED, b"") for is_allowed in frees
             ]
+
         await self._mirror.reach(zxid)  # notifications come first, and later reads see the writes
         for request, (error, body) in zip(batch, replies, strict=True):
             self._reply(INT.unpack_from(request)[0], error, body)
@@ -366,6 +372,7 @@ class ZkConnection(asyncio.Protocol):
             self.review()  # while the node catches up, "no auth" would be the wrong answer
         elif self._is_resuming:
             self.abort()  # clients take any reply as a sign that their session lives
+
         names = " or ".join(repr(login.name) for login in self._logins) or "nobody"
         details = f"{self.traffic.address} is logged in as {names}, who may not run {command}"
         self._server.warn("refused a ZooKeeper request", details)
@@ -416,6 +423,7 @@ class ZkConnection(asyncio.Protocol):
         _, _, timeout_ms, id = request.fields(wire.CONNECT_REQUEST)
         password = request.buffer() or b""
         has_flag = not request.is_at_end()
+
         await self._server.sync()  # the client must not see older data than on its previous node
         cluster = self._mirror.cluster
         if id:
@@ -425,17 +433,21 @@ class ZkConnection(asyncio.Protocol):
                 or session.cluster != cluster
                 or not hmac.compare_digest(session.password_hash, _hash(password))
             ):
+                # A timeout of 0 is how ZooKeeper says that a session has expired.
                 self._finish(wire.connect_frame(0, 0, bytes(PASSWORD_BYTES), has_flag))
                 return
         else:
             id, password = self._server.new_session_id(), secrets.token_bytes(PASSWORD_BYTES)
             timeout_ms = min(max(timeout_ms, TIMEOUT_MS_MIN), TIMEOUT_MS_MAX)
             session = Session(_hash(password), timeout_ms, cluster)
+
         self.session_id, self._session = id, session
+        # If the node needs no password, this login opens or resumes the session right away.
         await self._log_in("default", "")
         if self._is_resuming:
             self._become_holder()
             self.review()
+
         self._output += wire.connect_frame(session.timeout_ms, id, password, has_flag)
         self.traffic.count_reply((time.perf_counter() - self._began) * 1000)
 
@@ -444,7 +456,7 @@ class ZkConnection(asyncio.Protocol):
         opening = tree.resume(id, session.epoch) if session.epoch else tree.open(id, session)
         await self._mirror.reach(await opening)
         self.epoch = session.epoch + 1
-        self.check_session()
+        self.check_session()  # it may have ended or moved again while we waited
         self._become_holder()
 
     def _become_holder(self) -> None:

@@ -121,6 +121,7 @@ class Editor:
         if not 0 <= flags <= CONTAINER or "/" not in path:
             raise Refused(Code.UNIMPLEMENTED if flags in TTL_FLAGS else Code.BAD_ARGUMENTS)
         acl = stored_acl(write.acl, self._identities)
+
         parent_path, _ = split(path)
         parent = self._require(parent_path, znodes.CREATE)
         if flags & SEQUENTIAL:
@@ -132,6 +133,7 @@ class Editor:
             raise Refused(Code.NO_CHILDREN_FOR_EPHEMERALS)
         if flags & EPHEMERAL:
             self._add_ephemeral()
+
         znode = self.znodes[path] = Znode(
             czxid=zxid,
             mzxid=zxid,
@@ -144,6 +146,7 @@ class Editor:
             acl=acl,
         )
         self.data[path] = write.data
+
         self.znodes[parent_path] = replace(
             parent,
             pzxid=zxid,

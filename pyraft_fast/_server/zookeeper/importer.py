@@ -105,7 +105,7 @@ def _copy(path: str, data_reply: FieldReader, acl_reply: FieldReader) -> Copy:
         version,
         aversion,
         owner,
-        children_created=(cversion + children) % 2**32 // 2,
+        children_created=(cversion + children) % 2**32 // 2,  # see `Znode.stat`
         acl=() if acl == OPEN else acl,
     )
     return Copy(path, znode, data)
@@ -136,8 +136,10 @@ def copy_tree(
     except ValueError:
         raise ConfigError("name one ZooKeeper server and no path, as in zk://HOST:PORT") from None
     user, password = unquote(named.username or ""), unquote(named.password or "") or password
+
     if target.command("COMMAND", "INFO", "zookeeper.load") == [None]:
         raise CommandError("the cluster cannot take znodes: start its nodes with --zookeeper-port")
+
     try:
         with socket.create_connection(place, SILENCE_MS / 1000) as line:
             source = _Source(line, user and f"{user}:{password or ''}")
@@ -149,11 +151,13 @@ def copy_tree(
             source.ask([(Op.CLOSE, b"")])
     except (OSError, Malformed) as error:
         raise StorageError(f"cannot read from {place[0]}:{place[1]}: {error}") from None
+
     if source.ephemerals:
         warn(f"left out {source.ephemerals:,} ephemeral znodes, which belong to their sessions")
     schemes = {entry.scheme for copy in copies for entry in copy.znode.acl}
     if others := schemes - {"world", "digest"}:
         warn(f"ACL entries of the schemes {sorted(others)} are copied, but let no client in")
+
     done = 0
     for batch in _batches(copies):
         done += len(batch)

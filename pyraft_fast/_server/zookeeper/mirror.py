@@ -81,6 +81,7 @@ class TreeMirror:
         self.touched = set(self.sessions)  # the gap may have hidden a touch
         for path, znode in state["znodes"].items():
             self._put(path, znode)
+
         for id in known:
             self._on_session(id)
         for event in _events_between(before, self.znodes) if self.watches.count else ():
@@ -103,6 +104,7 @@ class TreeMirror:
                 self.data[key] = value
             elif change.field == "sessions":
                 self._put_session(key, value)
+
         if self.watches.count:
             for event, path in events_in(journal):
                 self.watches.trigger(event, path, self.znodes.get(path) or deleted.get(path))
@@ -160,6 +162,7 @@ def _events_between(
     old: dict[str, Znode], new: dict[str, Znode]
 ) -> Iterator[tuple[Event, str, Znode]]:
     """Events that lead from one tree to another: children go first, and parents come first."""
+    # A znode that was deleted and created again has another czxid, and gets both events.
     kept = {path for path in old.keys() & new.keys() if old[path].czxid == new[path].czxid}
     for path in sorted(old.keys() - kept, reverse=True):
         yield Event.DELETED, path, old[path]

@@ -62,6 +62,7 @@ def answer_word(
         return PUBLIC.get(word, f"{word} is not executed because it is not in the whitelist.\n")
     if not node.leader or mirror.zxid < 0:
         return "This ZooKeeper instance is not currently serving requests\n"
+
     if word == "isro":
         return "rw"
     if word == "conf":
@@ -71,6 +72,7 @@ def answer_word(
             f"maxClientCnxns={settings.clients_max}\nminSessionTimeout={TIMEOUT_MS_MIN}\n"
             f"maxSessionTimeout={TIMEOUT_MS_MAX}\nserverId={node.nid}\n"
         )
+
     total = replace(closed)
     for client in clients:
         total.add(client)
@@ -78,6 +80,7 @@ def answer_word(
     average = round(total.latency_ms / max(1, total.replies), 4)
     outstanding = sum(client.received - client.replies for client in clients)
     mode = "leader" if node.is_leader else "follower"
+
     if word == "mntr":
         shown = {
             "version": VERSION,
@@ -96,6 +99,7 @@ def answer_word(
             "global_sessions": len(mirror.sessions),
         }
         return "".join(f"zk_{name}\t{value}\n" for name, value in shown.items())
+
     lines = (
         f" /{client.address}[1](queued={client.received - client.replies},recved={client.received},"
         f"sent={client.sent})\n"

@@ -158,6 +158,7 @@ class Server:
             if client.fileno() >= files_max - FILES_FREE:  # all lower numbers are in use
                 raise RaftException("this node is close to its limit of open files")
             self.node.check_peer(client)
+
             context = self.node.tls_context()
             await self._loop.connect_accepted_socket(
                 lambda: ZkConnection(self),

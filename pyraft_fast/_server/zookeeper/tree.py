@@ -103,7 +103,7 @@ class Tree(Machine, name="zookeeper", version=1):
                 self.znodes[path] = Znode(children=children)
 
     def _held(self, id: int, epoch: int) -> Session:
-        """The fence: a write that the client's previous node logs late must not take effect."""
+        """Return the session. Raises NoSession unless `epoch` is that of its latest connection."""
         session = self.sessions.get(id)
         if session is None or session.epoch != epoch:
             raise NoSession(f"session {id:#x} has ended or moved to another connection")
@@ -141,6 +141,7 @@ class Tree(Machine, name="zookeeper", version=1):
         if self._work.store.level < rules.ZOOKEEPER_EXTRAS:
             raise CommandError("finish the cluster's upgrade with RAFT.UPGRADE, and try again")
         self._add_built_ins()
+
         # This passes all ACLs, so it must not get at anything that a client has stored.
         is_empty = len(self.znodes) == len(BUILT_IN) and not self.znodes["/"].acl
         is_first = bool(copies) and copies[0].path == "/"
@@ -151,6 +152,7 @@ class Tree(Machine, name="zookeeper", version=1):
             )
         if not 0 <= zxid < 2**62:
             raise CommandError(f"the zxid {zxid} leaves no room for later ones")
+
         editor = self._editor(0, [])
         editor.zxid = max(editor.zxid, zxid + 1)
         for path in sorted(self.znodes, reverse=True) if is_first else ():
@@ -161,6 +163,7 @@ class Tree(Machine, name="zookeeper", version=1):
                 editor.insert(*copy)
             except Refused as refused:
                 raise CommandError(f"cannot import {copy.path!r:.200}: {refused}") from None
+
         self.is_loading = not is_last
         self._commit(editor)
 
@@ -187,11 +190,13 @@ class Tree(Machine, name="zookeeper", version=1):
                 self.owners[path] = znode.owner
             elif path in self.owners:
                 del self.owners[path]
+
         for path, data in editor.data.items():
             if data is None:
                 self.data.pop(path, None)
             else:
                 self.data[path] = data
+
         self.zxid = editor.zxid
         # The feed reports dicts in the order in which a command first uses them. So the journal
         # comes last, and tells mirrors that the command is complete. It is a string because a
