@@ -28,6 +28,7 @@ def nearest(
         meters_min, order, low, high = heapq.heappop(unopened)
         if len(best) == count and meters_min > -best[0]:
             break
+
         start = value.place_of_score(float(low), above=False)
         stop = value.place_of_score(float(high), above=False)
         quarter = (high - low) // 4
@@ -36,6 +37,7 @@ def nearest(
                 end = first + quarter
                 heapq.heappush(unopened, (least_distance(area, first, end), order, first, end))
             continue
+
         members = value.slice(start, stop)
         opened.append((order, start, members))
         for _, score in members:

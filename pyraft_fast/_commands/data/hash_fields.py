@@ -86,6 +86,7 @@ def _parse(
             deadline = _deadline(store, words[at], name, words[0])
         options.add(name)
         at += 1
+
     if not listed:
         raise CommandError("missing FIELDS argument")
     return _FieldRequest(options, deadline, listed[::width], listed[1::width])

@@ -409,6 +409,7 @@ def do_object(context: Context, words: Words) -> Reply:
         raise arity_error(f"object|{name.lower()}")
     if not context.store.has(words[2]):
         return None
+
     changes = context.store.changes
     admits_unknown = context.store.allows(rules.UNKNOWN_IDLE_TIMES)
     if name in ("IDLETIME", "FREQ") and changes.lacks_limit and admits_unknown:
@@ -433,6 +434,7 @@ def do_object(context: Context, words: Words) -> Reply:
             "that when switching between policies at runtime LRU and LFU data will take some "
             "time to adjust."
         )
+
     if name == "ENCODING":
         return _encoding(context.store, words[2])
     return 1  # REFCOUNT

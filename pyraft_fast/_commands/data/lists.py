@@ -382,6 +382,7 @@ def do_lrem(context: Context, words: Words) -> int:
     value = _list(store.find_for_write(key))
     if value is None:
         return 0
+
     size = len(value)
     places = _places(store, value, element, abs(count) or size, size, count < 0)
     if (
@@ -423,11 +424,12 @@ def do_ltrim(context: Context, words: Words) -> bool:
     value = _editable(store, key)
     if value is None:
         return True
+
     store.touch(key)
     size = len(value)
     start, stop = clip(start, end, size)
     if start >= stop:
-        if store.tracker.holds(value):
+        if store.tracker.holds(value):  # the handler's variable must show the trim too
             value.clear()
         store.delete(key)
     elif type(value) is list:
@@ -509,10 +511,12 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     if not giver:
         return None
     taker = _quick(store, target, store.find_for_write(target))
+
     store.touch(source)  # rotating a list may leave it equal
     element = _first(giver) if from_left else _last(giver)
     if not takes_raw and type(element) is RawText:
         element = str(element)
+
     if taker is None:
         taker = RedisList()
         store.data.create(target, taker)
@@ -522,6 +526,7 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
         taker.insert(0, element)
     else:
         taker.appendleft(element)
+
     if type(element) is not str:
         store.tracker.stored.follow_element(source, target)
     if not giver:

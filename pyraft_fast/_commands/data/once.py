@@ -179,6 +179,7 @@ class Once:
             self._hashes[name] = write.command_hash
         else:
             self._hashes.pop(name, None)
+
         if type(value) is PackedAnswer:
             self._keep(name, self._stored_form(value))
             return value
@@ -245,6 +246,7 @@ class Once:
                 f"{write} was another command, so this one is refused: give each caller its own "
                 "session, and repeat a write with the same words"
             )
+
         if write.keeps_types and answer.startswith(PACKED):
             return PackedAnswer(answer[len(PACKED) :])
         typed_value = b""

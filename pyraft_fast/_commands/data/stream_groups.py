@@ -250,6 +250,7 @@ def do_xpending(context: Context, words: Words) -> list[object]:
         raise syntax_error()
     if len(words) == 3:
         return _pending_sums(_looked_up(context, words))
+
     at, idle_ms = 3, 0
     if option(words[3]) == "IDLE":
         at, idle_ms = 5, integer(words[4])
@@ -257,6 +258,7 @@ def do_xpending(context: Context, words: Words) -> list[object]:
             raise syntax_error()
     count = max(integer(words[at + 2]), 0)
     start, end = read_start(words[at]), read_end(words[at + 1])
+
     group = _looked_up(context, words)
     pending = group.pending
     if at + 3 < len(words):
@@ -264,6 +266,7 @@ def do_xpending(context: Context, words: Words) -> list[object]:
         if consumer is None:
             return []
         pending = consumer.pending
+
     found: list[Any] = []
     now_ms = context.store.now_ms
     for entry_id in pending.between(start, end + 1, sys.maxsize if idle_ms else count):
@@ -307,6 +310,7 @@ class ClaimOptions(NamedTuple):
 
 
 def _claim_options(store: Store, words: Words, at: int) -> ClaimOptions:
+    # TIME is given by the wall clock, but deliveries are stored by the log's clock.
     now_ms = store.wall_ms
     time_ms, count, last_id = now_ms, UNKNOWN, 0
     flags = set()
@@ -327,6 +331,7 @@ def _claim_options(store: Store, words: Words, at: int) -> ClaimOptions:
         else:
             raise CommandError(f"Unrecognized XCLAIM option '{cited(words[at])}'")
         at += 1
+
     if not 0 <= time_ms <= now_ms:
         time_ms = now_ms
     return ClaimOptions(
@@ -365,10 +370,12 @@ def do_xclaim(context: Context, words: Words) -> list[object]:
     idle_ms = integer(words[4], "Invalid min-idle-time argument for XCLAIM")
     ids = _ids_in(words, 5)
     claim = _claim_options(store, words, 5 + len(ids))
+
     if claim.last_id > group.last_id:
         group.last_id = claim.last_id
         value.record_change(words[2], claim.last_id)
     note_attempt(value, group, words[3], store)
+
     found: list[Any] = []
     for entry_id in ids:
         entry, known = value.entry(entry_id, keeps_raw=True), group.deliveries.get(entry_id)
@@ -415,11 +422,13 @@ def do_xautoclaim(context: Context, words: Words) -> list[object]:
         else:
             raise syntax_error()
         at += 1
+
     value = stream(store.find_for_write(words[1]))
     group = group_of(value, words[2])
     if value is None or group is None:
         raise no_group(words[1], words[2])
     note_attempt(value, group, words[3], store)
+
     found: list[Any] = []
     gone: list[str] = []
     next_id = 0

@@ -89,6 +89,7 @@ def _asked(store: Store, words: Words, is_group: bool) -> StreamRead:
         else:
             raise syntax_error()
         at = _next(word, at)
+
     if (size - at) % 2 == 0:
         name, sign = "XREAD", "$"
         if store.allows(rules.NEWER_ERRORS):
@@ -99,6 +100,7 @@ def _asked(store: Store, words: Words, is_group: bool) -> StreamRead:
         )
     if is_group and asked.group is None:
         raise CommandError("Missing GROUP option for XREADGROUP")
+
     middle = (at + 1 + size) // 2
     asked.keys, asked.ids = words[at + 1 : middle], words[middle:]
     return asked

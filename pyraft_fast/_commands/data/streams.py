@@ -113,6 +113,7 @@ def _options(words: Words, is_add: bool) -> Options:
         else:
             raise syntax_error()
         at += 1
+
     trim = _trim(name, length, least_id, whole, limit, is_add)
     return Options(at, trim, makes, wanted, is_open)
 
@@ -176,6 +177,7 @@ def do_xadd(context: Context, words: Words) -> str | None:
         raise arity_error("xadd")
     if options.wanted == 0 and not options.is_open:
         raise CommandError("The ID specified in XADD must be greater than 0-0")
+
     store = context.store
     key = words[1]
     known = stream(store.find_for_write(key))
@@ -183,6 +185,7 @@ def do_xadd(context: Context, words: Words) -> str | None:
         return None
     value = Stream() if known is None else known  # not `or`: an empty stream is falsy
     entry_id = _next_id(value, options.wanted, options.is_open, store.wall_ms)
+
     for place, word in enumerate(fields):
         if type(word) is not str and type(word) is not RawText:  # from an in-process call
             fields[place] = str(word)
@@ -274,6 +277,7 @@ def do_xsetid(context: Context, words: Words) -> bool:
                 raise CommandError(
                     "The ID specified in XSETID is smaller than the provided max_deleted_entry_id"
                 )
+
     value = stream(context.store.find_for_write(words[1]))
     if value is None:
         raise CommandError("no such key")
@@ -287,6 +291,7 @@ def do_xsetid(context: Context, words: Words) -> bool:
         raise CommandError(
             "The entries_added specified in XSETID is smaller than the target stream length"
         )
+
     value.last_id = last_id
     value.added = value.added if added < 0 else added
     value.deleted_id = deleted_id or value.deleted_id

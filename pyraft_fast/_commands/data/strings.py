@@ -601,6 +601,7 @@ def do_append(context: Context, words: Words) -> int:
     if not store.has_for_write(key):
         store.put(key, words[2])
         return len(raw(shown(words[2])))
+
     old, word = dict.get(store.data, key), words[2]
     if (
         type(old) is str
@@ -612,6 +613,7 @@ def do_append(context: Context, words: Words) -> int:
             _check_size(len(joined))
             store.data.keep(key, joined)
             return len(joined)
+
     old = None  # a second reference would force `overwrite` to copy the string
     size = find_string(store, key).size
     added = raw(shown(words[2]))

@@ -91,6 +91,7 @@ def _matches(first: bytes, second: bytes) -> list[_Match]:
     is_swapped = len(first) > len(second)
     short, long = (second, first) if is_swapped else (first, second)
     tables = [row.to_bytes(len(long) // 8 + 1, "little") for row in _rows(short, long)]
+
     found: list[_Match] = []
     run = 0  # the length of the current run
     at, to = len(short), len(long)  # one past the bytes being compared

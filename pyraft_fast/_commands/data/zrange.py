@@ -147,6 +147,7 @@ def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Rang
         else:
             raise syntax_error()
         at += 1
+
     if count != -1 and by == "RANK":
         raise CommandError(
             "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"

@@ -142,6 +142,7 @@ def _zadd_with_options(store: Store, words: Words) -> int | float | None:
         if "XX" in options:
             return None if "INCR" in options else 0
         value = SortedSet()
+
     added = changed = 0
     result: float | None = None
     for member, amount in pairs:
@@ -154,6 +155,7 @@ def _zadd_with_options(store: Store, words: Words) -> int | float | None:
         result = score
         changed += old != score
         added += value.add(member, score)
+
     if len(value):
         store.data[words[1]] = value
     if "INCR" in options:

@@ -103,6 +103,7 @@ class TypedCall:
         count = len(words) - 1
         if count < self._least:
             raise arity_error(str(words[0]).lower())
+
         values = [node]
         for at in range(count):
             argument = self._fixed[at] if at < len(self._fixed) else self._more
@@ -113,6 +114,7 @@ class TypedCall:
                 is_boolean = type(word) is bool and argument.kind is bool
                 word = str(word) if is_boolean else word_of(word)
             values.append(argument.parse(word))
+
         result = self._function(*values)
         if type(result) is dict and entry_allows(TYPED_RESULTS):
             return as_data(result)

@@ -60,6 +60,7 @@ def plain_reply(reply: object, record_depth: int, depth: int = 0) -> object:
         return text(reply)
     if isinstance(reply, RaftException):
         raise reply
+
     parser = ReplyParser(text=True, items_max=REPLY_BYTES_MAX)
     parser.feed(encode(reply, 2))
     parsed = parser.take()[0]

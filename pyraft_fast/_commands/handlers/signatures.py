@@ -203,6 +203,7 @@ class HandlerSignature:
             raise self._error(f"{name} cannot have the default {default!r}; use None")
         if has_value and kind is str and not isinstance(default, str):
             raise self._error(f"{name} would be a str; write {name}: {type(default).__name__}")
+
         if is_key:
             self._key_positions.append(position)
         self.parameters.append((kind.__name__, is_key, default if has_value else None))
@@ -223,12 +224,14 @@ class HandlerSignature:
             if parameter.name == "words" and parameter.kind in POSITIONAL:
                 raise self._error("it gets its arguments one by one, so name them, or write *words")
             return str, False
+
         holder = SimpleNamespace(__annotations__={"hint": parameter.annotation})
         names = getattr(inspect.unwrap(self._function), "__globals__", {})
         try:
             hint = get_type_hints(holder, names, include_extras=True)["hint"]
         except NameError as error:
             raise self._error(f"the type of {parameter.name} must be imported: {error}") from None
+
         if get_origin(hint) in (Union, UnionType):
             choices = [choice for choice in get_args(hint) if choice is not NoneType]
             hint = choices[0] if len(choices) == 1 else hint
@@ -251,6 +254,7 @@ class HandlerSignature:
         step = 1 if is_open or first == last else positions[1] - first
         if positions != list(range(first, last + 1, step)):
             raise self._error("its keys must be next to each other")
+
         if last <= self.least:
             return Keys(first, last, step)
         if not is_open and (last < len(self.fixed) or self.more is not None):

@@ -92,11 +92,14 @@ class Budget:
         store, keys = self._store, self._keys
         if key in keys:
             return
+
         value = store.get_raw(key)  # it may have expired, but then all nodes still have it
         if value is None:
+            # Count it as empty, or the next command would earn steps for what this one creates.
             if may_create:
                 keys[key] = False
             return
+
         is_packed = type(value) is _PACKED
         kind = store.data.kind(key) if is_packed else type(value)
         is_moved = len(self._moved) > 0 and key in self._moved

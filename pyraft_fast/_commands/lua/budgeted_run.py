@@ -96,13 +96,16 @@ class BudgetedRun(ScriptRun):
     def call(self, words: list[str]) -> object:
         """See `ScriptRun`."""
         command, budget = self._admit(words), self._budget
+        # Keys are counted before the command runs, while they still have the size that it found.
         self._visit_keys(command, words)
         self._grant()
+
         if command.edits_at_match and self._matches_near_end(command, words):
             self.steps = NEAR_STEPS
             reply = self._run(command, words)
         else:
             reply = self._run_priced(command, words)
+
         self._is_write = command.changes_data
         if command.may_create:
             budget.note_write(words)
@@ -169,10 +172,12 @@ class BudgetedRun(ScriptRun):
         if type(reply) is RawText:
             self._note_reply(reply, weigh(reply))
             return reply
+
         bytes_max = self._reply_bytes_max
         encoded = encode_within(reply, protocol, bytes_max)
         is_too_long = is_reply_too_long(encoded)
         self._note_reply(reply, bytes_max if is_too_long else len(encoded))
+        # Noting the reply may have started the weighing, and so raised the limit.
         if is_too_long and self._reply_bytes_max > bytes_max:
             encoded = encode_within(reply, protocol, self._reply_bytes_max)
         return parse(encoded, self._items_max)
@@ -186,11 +191,13 @@ class BudgetedRun(ScriptRun):
         if steps < self._next_grant_steps:
             return
         self._next_grant_steps = steps + GRANT_STEPS_MIN
+
         # An endless loop of RPUSH leaves a list of 1.5 million elements. If its next call counted
         # those, it would leave 25 million, and the call after that would fill the memory.
         steps_at_stop = extra_steps_at_stop(self._store.databases, self._name)
         if steps_at_stop is not None:
             steps = min(steps, steps_at_stop)
+
         memory_bytes = min(memory_bytes, SCRIPT_GROWN_MEMORY_BYTES_MAX - self._base_memory_bytes)
         self.memory_bytes_max = self._base_memory_bytes + memory_bytes
         self._reply_bytes_max = REPLY_BYTES_MAX + memory_bytes // 3

@@ -149,10 +149,12 @@ class Interpreter:
         image = self._images.get(sha)
         if image is not None:
             return image
+
         if text.startswith("#!"):
             _, newline, rest = text.partition("\n")
             text = newline + rest  # the lines keep their numbers
         image = self._make_image(sha, text, is_library)
+
         self._images_bytes += len(image)
         while self._images and self._images_bytes > IMAGES_BYTES_MAX:
             self._images_bytes -= len(self._images.pop(next(iter(self._images))))

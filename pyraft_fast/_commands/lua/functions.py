@@ -67,6 +67,7 @@ def _read_code(context: Context, code: str) -> Library:
     engine, _, options = first[2:].partition(" ")
     if engine.lower() != "lua" and (engine or options):
         raise CommandError(f"Engine '{engine:.128}' not found")
+
     name: str | None = None
     for part in options.split():
         field, _, value = part.partition("=")
@@ -82,6 +83,7 @@ def _read_code(context: Context, code: str) -> Library:
             "Library names can only contain letters, numbers, or underscores(_) and must be at "
             "least one character long"
         )
+
     library = Library(name, code)
     library.functions = _functions_of(context, library)
     return library
@@ -188,6 +190,7 @@ def do_function(context: Context, words: Words) -> object:
     answer = _inspects(context, words)
     if answer is not NotImplemented:
         return answer
+
     libraries: Libraries = context.store.libraries
     name = option(words[1])
     if name == "LOAD":

@@ -69,6 +69,7 @@ class ScriptRun(ReplyJournal):
         self._caller: Any = _WRITER if may_write else _READER
         if user is not None:
             self._caller = ScriptCaller(may_write, (store.databases.users, user, self.level))
+
         self._has_subscribers = store.channels.has_event_subscribers  # the quicker test first
         if self._has_subscribers:
             self._has_subscribers = store.changes.has_subscribers
@@ -163,6 +164,7 @@ class ScriptRun(ReplyJournal):
         if command.selects:
             self._context = select(self._context, words[1])
             self._store = self._context.store
+
         function = command.function
         if command.pages and self._may_write:
             function = self._scan
@@ -170,14 +172,17 @@ class ScriptRun(ReplyJournal):
             function = self._store.changes.with_events(command.spec, function)
         if self._tracks_uses:  # many scripts build their keys instead of naming them in KEYS
             function = self._store.changes.with_uses(command.spec, function)
+        # A slot move must copy what the script writes, and only its calls show what that is.
         if self._is_moving and command.is_write:
             function = functools.partial(self._gate.router.run_write, command.name, function)
+
         if self._context is not self._own and self._may_write:
             reply: Any = run_in_other_database(self._context, function, words)
         else:
             reply = function(self._context, words)
         if command.changes_data:
             self.has_written = True
+        # A script cannot wait, so a blocking command answers at once.
         is_wait = type(reply) is _WAIT
         return reply.at_once if is_wait else reply
 
@@ -278,12 +283,14 @@ class ScriptCommand:
         # A script can store an error's text, so those of DBSIZE and RANDOMKEY must not change.
         self.signature: Any = signature_of(spec if spec.most else replace(spec, most=ANY))
         self.is_write: bool = self.signature.write
+
         self.steps = GROUP_STEPS.get(spec.group, 0)
         self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
         self.is_bounded = bool(spec.argument_steps) or spec.price in BOUNDED_PRICES
         self.pads, self.pages = spec.pads, spec.pages
         self.edits_at_match = spec.name in ("lrem", "linsert")
         self.selects = spec.name == "select"
+
         self.changes_data: bool = self.is_write and spec.group != "pubsub"
         self.has_keys = spec.data_keys != NO_KEYS or spec.find_keys is not None
         self.has_one_key = spec.data_keys == ONE_KEY and spec.find_keys is None

@@ -1,4 +1,4 @@
-"""EVAL and its relatives. A script is one command in the log, and runs on every node.
+"""EVAL and its relatives.
 
 Scripts may call built-in data commands but not a program's own, since nodes may differ in which of
 those they have. Loaded scripts are replicated, so EVALSHA works on any node. Beyond
@@ -147,6 +147,7 @@ def run(
         raise CommandError("Number of keys can't be greater than number of args")
     if count < 0:
         raise CommandError("Number of keys can't be negative")
+
     subject = f"function {function} of {sha}" if function else "script " + sha
     caller: ScriptRun
     if store.level >= SCRIPT_BUDGETS:
@@ -156,9 +157,11 @@ def run(
         caller = ScriptRun(context, may_write, user)
     else:
         caller = OldRun(context, may_write, user)
+
     if caller.is_logged:
         _begin_logged(store, function or sha, subject)
         caller.is_out_of_memory = not allows_oom and store.scripts.full_index == _index_of(store)
+
     try:
         reply = _engine(store.level).run(sha, text, words, count, caller, function)
     except ReplyError as error:
@@ -173,6 +176,7 @@ def run(
             store.scripts.record_runaway(function or sha, _index_of(store))
         if caller.is_runaway or caller.is_too_large:
             _report_stop(store, subject, caller)
+
     if type(reply) is not int and type(reply) is not str and isinstance(reply, _RAFT_EXCEPTION):
         raise reply  # so that INFO counts it
     return reply
@@ -340,6 +344,7 @@ def do_script(context: Context, words: Words) -> Reply:
         raise NotBusy("No scripts in execution right now.")
     if name == "HELP" and count == 2:
         return HELP
+
     if name in ("LOAD", "EXISTS", "FLUSH", "KILL", "HELP"):
         raise arity_error(f"script|{name.lower()}")
     raise subcommand_error("script", words[1])
