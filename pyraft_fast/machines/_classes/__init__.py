@@ -31,24 +31,9 @@ A class is inspected once in each process, by the first thread that uses it. A m
 raise ConfigError then, and not in some later command. Timers and savepoints work inside a running
 command, in its thread.
 
-A machine's instance holds no state. Its attributes are *views* of the node's store, which hand out
-decoded copies, and collect the changes in the command's *transaction* (`_state.transaction`). Those
-are stored when the command returns, and dropped if it raises.
+A machine's instance holds no state. Its attributes are views of the node's store (`_state`).
 
-These words recur:
-
-- A *form* is a `ValueType`, which encodes and decodes the values of one annotation.
-- A command's *words* are its name and its arguments as plain data.
-- A *record* is a class with named fields, such as a dataclass. Its data may have *unknown* fields,
-  which another release of the program has written, and which we must keep.
-- A class has a *version*. During a rolling upgrade, the `earlier` class stays *in charge* and runs
-  the commands, until a migration has converted the state. `since=1` promises that a command has
-  meant the same from version 1 on, so that calls may cross those versions. A class
-  that states no version has a `machine_version` of 0, and counts as version 1.
-- A *converter* is a function with `@converts`, which turns one field's old values into new ones.
-- A *hint* is an annotation, and a *constraint* is a condition in one, such as `Gt(0)`. A form's
-  `keep` encodes a value for the state, and its `plain` turns an argument into *plain data*: lists,
-  dicts and scalars. Its `codec` does that work, and its `traits` are facts about the type.
-- `Stored(name="old")` in an annotation lets a renamed field keep the name under which it is stored.
-- A *fingerprint* is a checksum of a function's or class's source, or 0 if that is not available.
+During a rolling upgrade, the `earlier` class runs the commands until a migration has converted the
+state (`_versions`). `since=1` promises that a command has meant the same from version 1 on, so that
+calls may cross those versions. A class that states no version counts as version 1.
 """

@@ -95,8 +95,7 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
         savepoint.save_contents([*bound.arguments.values()])
         answer = method.function(machine, *bound.args, **bound.kwargs)
         # A write that has caught the exception of its own `wait` has done only half its work, so we
-        # raise that again. A read is undone anyway. `enforces_waits` is false if the outermost
-        # command is a read, or below level 10 unless the leader runs it ahead of the log.
+        # raise that again. A read is undone anyway.
         if savepoint.wait is not None and method.is_write and transaction.enforces_waits():
             raise savepoint.wait
 

@@ -151,10 +151,8 @@ class StateFields:
 
     def _drop_inside(self, form: ValueType, start: str, given: str) -> None:
         """Tell a type to delete the field at the path `given`. `start` is the path to that type."""
-        # The program may abbreviate a path, as with ".at.x" for ".at[0].x". So we get each full
-        # path that it may mean, and whether `given` is a valid way to name that. It is not if it
-        # enters a class from inside that class: for comments whose replies are comments,
-        # ".replies[].spam" must be written as ".spam".
+        # The program may abbreviate a path. So we get each full path that it may mean, and whether
+        # `given` is a valid way to name that (`_values.places`).
         spellings = spellings_of(form.codec, given)
         valid_paths = [path for path, is_valid in spellings.items() if is_valid]
 
@@ -194,8 +192,8 @@ def _table_forms(
 
 def _check_keys(keys: ValueType, where: str) -> None:
     """Raise ConfigError for a type whose text cannot identify an item."""
-    # A *foreign* type is one that msgspec does not know. It can be a key only if it has no parts
-    # (its codec is `PseudoScalar`) and is immutable, like `Path`.
+    # A foreign type can be a key only if it has no parts (its codec is `PseudoScalar`) and is
+    # immutable, like `Path`.
     if keys.traits.is_unknown_to_msgspec and not (
         isinstance(keys.codec, PseudoScalar) and keys.is_frozen
     ):

@@ -3,9 +3,8 @@
 A timer is *failing* if its write has raised, and *held* if an operator has kept it from running.
 Holds are stored outside the table, and ALL stands for a hold on every timer.
 
-`table.by_command` is an index over each timer's command and number of failures. Its bounds are
-inclusive, and a bare command covers any number of failures. Except for `commands_in`, these
-functions must run inside a command.
+`table.by_command` is an index over each timer's command and number of failures. Except for
+`commands_in`, these functions must run inside a command.
 """
 
 from __future__ import annotations

@@ -10,10 +10,10 @@ put a *hold* on a timer, or on all of them, to keep them from running.
 
 Clocks
 ------
-A command has two times: `store.wall_ms` by the calendar, and `store.now_ms` by the log's steady
-clock. Their difference, `store.shift_ms`, changes when somebody sets the hosts' clocks.
+The difference between the wall clock and the log's clock, `store.shift_ms`, changes when somebody
+sets the hosts' clocks.
 
-A timer that was set with `at` follows the calendar. One that was set with `after(900)` must still
+A timer that was set with `at` follows the wall clock. One that was set with `after(900)` must still
 run after 900 seconds, so it saves that difference as its `clock`. If the difference then grows by
 an hour, `due_time` adds an hour to the stored time.
 """
@@ -64,9 +64,6 @@ class TimerTable(StoredDict):
             if any(form.traits.has_secrets for form in method.forms)
         }
 
-        # Each index sorts the timers by the named fields. A query takes a low and a high bound,
-        # both inclusive. A bound may give only the first field, and then covers all values of the
-        # second.
         self.by_due: Index[Timer] = Index(store_name, "due").over(self)
         self._by_clock: Index[Timer] = Index(store_name, "clock", "due").over(self)
         self.by_command: Index[Timer] = Index(store_name, "command", "failures").over(self)

@@ -1,15 +1,8 @@
 """Shortens a write's changes for the log, and expands them again when they are stored.
 
-A call has one `StoreChange` for each store that it has changed, with these attributes:
-
-    items        the new stored values by name, with None for a deleted item
-    deadlines    the new times at which items expire
-    removed      the names that the call has deleted, even if it has set them again afterwards
-    is_cleared   all earlier items are to be deleted first. Only a change from the log has this
-
-The log carries it as a *delta*, in which a long value is a patch, and many deletions may be one
-"clear". That is safe because a result is stored only in the state from which it was computed. The
-leader sees that state through an `Overlay`, which adds the uncommitted changes of earlier calls.
+The log carries a `StoreChange` as a *delta*, in which a long value is a patch, and many deletions
+may be one "clear". That is safe because a result is stored only in the state from which it was
+computed. The leader sees that state through an `Overlay`.
 """
 
 from __future__ import annotations

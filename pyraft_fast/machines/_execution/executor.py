@@ -1,16 +1,11 @@
 """Runs a machine's write on one node, and stores its result on every node.
 
-A machine keeps its fields in one store and each table in another. On the leader, earlier writes may
-not be committed yet. So a call sees each store through an *overlay* with those changes in flight,
-and `run` adds the call's own changes for the next one.
+On the leader, earlier writes may not be committed yet. So a call sees each store through an
+overlay, and `run` adds the call's own changes to it for the next one.
 
-Once a result is committed, `store` writes it through the store's *view*, which also updates the
+Once a result is committed, `store` writes it through the store's view, which also updates the
 indexes and the change feed. That needs none of the program's code, not even the machine's class. So
 a node with an older program can still apply the log.
-
-A call's changes are a list with one `StoreChange` for each store, which the log carries as a
-shorter *delta*. A `Result` has a call's answer and deltas, or its error, or its request to wait. It
-comes out of the log as a `LoggedResult`.
 
 Besides writes, the pipeline runs one command of our own, COMPUTED_STEP. That is the *switch*, the
 step of a migration that puts a machine's next version in charge.
@@ -57,9 +52,8 @@ from pyraft_fast.protocol._answers import PackedAnswer
 from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import as_data
 
-# A `PackedAnswer` is an answer that is already msgpack. It has only values that the Redis protocol
-# can carry, but its reply could exceed REPLY_BYTES_MAX. Up to this size, it is far below that
-# limit, so we skip the check.
+# A `PackedAnswer` has only values that the Redis protocol can carry, but its reply could exceed
+# REPLY_BYTES_MAX. Up to this size, it is far below that limit, so we skip the check.
 SENDABLE_BYTES: Final = 1 << 20
 # A call's random numbers are seeded with the count of calls. `capture` adds this offset to get
 # seeds of its own, since the pipeline's count never gets so high.
@@ -72,14 +66,8 @@ FindRun: TypeAlias = Callable[[Words], CommandRun]
 class MachineExecutor(Executor):
     """The executor of a node that has machines.
 
-    The leader calls `begin`, `run` for each call of a batch, and `end`. Once the results are
-    committed, every node calls `apply` or `store`, and then `answer` or `value_of`.
-
     `find_view` returns the active version's view of a store, if this program has one. `get_steps`
     returns the object that runs migrations, which is built from this executor and so comes later.
-
-    The base class has the attributes that the server reads: `schema_checksums`, `timer_writes`,
-    `guard`, and `idle`, which names the writes whose last call on this node changed nothing.
     """
 
     def __init__(
@@ -143,13 +131,7 @@ class MachineExecutor(Executor):
     def end(self) -> tuple[bool, int]:
         """Finish a batch, and say at which times its results are valid.
 
-        The log entry gets its timestamp only later, and the batch must run again unless that lies
-        within two limits. We return:
-
-        - Whether the calls dealt with any deadline. If so, the timestamp must not precede the time
-          at which they ran, or an item that they saw as expired could still be alive.
-        - The earliest deadline of an item that they saw alive, in milliseconds, or 0 for none. The
-          timestamp must precede it.
+        `_state.overlay` explains why the timestamp of the log entry must lie within them.
         """
         running_loop.hidden.restore()
         self._watches_unknown = False
@@ -244,10 +226,8 @@ class MachineExecutor(Executor):
     def watch_unknown(self) -> None:
         """Until `end`, note whether a call meets unknown fields.
 
-        The pipeline asks for this if another node has a newer program. Our older code could lose a
-        field that only the newer one declares, for example by building a new record from an old
-        one. So if `has_met_unknown()` is true after a call, the pipeline drops the result, and has
-        that node run the batch.
+        The pipeline asks for this if another node has a newer program, and then tests
+        `has_met_unknown()` after each call. `_versions.outlines` explains why.
         """
         self._watches_unknown = True
         self._has_met_unknown = False
@@ -321,10 +301,8 @@ class MachineExecutor(Executor):
     ) -> object:
         """Return the answer in a call's result: a value, an error, or a `Wait` if the call blocks.
 
-        `error` is the original exception, if the call ran on this node. Otherwise we rebuild it
-        from the log, but with its own class only if the caller is on this node (`is_awaited`).
-        `keeps_types` stands for a Python caller, who gets the value as a `PackedAnswer`, and
-        decodes that into its own classes.
+        Unless the call ran on this node, we rebuild its exception from the log. That has its own
+        class only if the caller is on this node (`is_awaited`).
         """
         if result.is_wait:
             return self._wait_of(result, words)

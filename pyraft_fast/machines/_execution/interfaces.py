@@ -1,7 +1,6 @@
 """The parts of `_versions` that are needed to run a command.
 
-A machine's class can have several versions, and a migration *switches* its state from one to the
-next. `_versions` manages that. It imports this package, so we know its objects only by protocols.
+`_versions` imports this package, so we know its objects only by protocols.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from pyraft_fast.machines._state.transaction import MachineTransaction
 
 
 class StoredVersion(Protocol):
-    """A machine's entry in the catalog, the replicated record of all machines' versions."""
+    """A machine's entry in the catalog."""
 
     @property
     def version(self) -> int:

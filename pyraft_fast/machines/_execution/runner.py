@@ -9,10 +9,6 @@ run again with the loop, and we log a warning.
 
 A write, a read and a dry run all take the same steps inside their transaction: `check_version`,
 `call`, and `answer`, which turns the method's result into plain data.
-
-`source_of(words)` tells where a call has come from. It is PROGRAM for a call from this process, and
-None for words that carry no source. `rules.computes_writes` is false only while an old log is
-replayed.
 """
 
 from __future__ import annotations
@@ -86,10 +82,8 @@ class CommandRun:
         self.transaction = transaction
         self.machine = machine
 
-        # A *binding* is an attribute through which the machine reaches its stored state: a table's
-        # view in the instance, or a single value's `Field` descriptor in the class. If a method
-        # replaced one, later changes would stay on this node, so we check them after the call. Each
-        # is a tuple of the owner, its `__dict__`, the name and the expected value.
+        # If a method replaced one of these bindings (`_state.attributes`), later changes would stay
+        # on this node. So we check them after the call.
         self.bindings = bindings_of(machine)
         # A read checks only the descriptors of the single values in the class.
         self.field_bindings = [
@@ -204,11 +198,8 @@ class CommandRun:
         if not self.transaction.is_write:
             self._check_bindings(self.field_bindings)
 
-        # The method may have caught the exception that was to make it wait or try again, so the
-        # transaction keeps that in `pending_exception`. We raise a TryAgain again in any command,
-        # since even a read could have taken an unreadable item for a missing one. A wait is raised
-        # again only in a write, half of which would otherwise be stored. Below level 10,
-        # `enforces_waits` limits that to computed writes.
+        # The method may have caught the exception that was to make it wait or try again. The
+        # transaction's `uncatchable` and `enforces_waits` explain when we raise it again.
         pending = self.transaction.pending_exception
         if pending is not None and (type(pending) is TryAgain or self.transaction.enforces_waits()):
             raise pending

@@ -1,12 +1,11 @@
 """Passes each call of a command to the class that matches the machine's stored state.
 
-During an upgrade, a program has classes for several versions of a machine, its *lineage*. Each has
-its own `CommandRun` for a command. The machine's entry in the replicated *catalog* says which
-version is active. Each change to that entry stores a new object, so we can cache our choice for as
-long as we find the same object.
+Each class in a machine's lineage has its own `CommandRun` for a command, and the machine's entry in
+the catalog says which version is active. Each change to that entry stores a new object, so we can
+cache our choice for as long as we find the same object.
 
-A call's `words` are its name and its arguments. A Python caller *pins* the name to the first
-version in which the command has the caller's meaning, as in "orders.add@2".
+A Python caller pins a command's name to the first version in which the command has the caller's
+meaning, as in "orders.add@2".
 """
 
 from __future__ import annotations

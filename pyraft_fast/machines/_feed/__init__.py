@@ -10,9 +10,4 @@ that thread only keeps references to stored values, which are immutable, and rea
 
 The reader itself is `machines._changes.Changes`. It never misses a change in silence: after a gap
 it gets the whole state again.
-
-As in `_state`, a `StoreView` stands for one dict of a machine, or for all its other fields. Its
-`store_name` identifies it, and an item's *name* is the string under which its key is stored.
-
-The *serving thread* applies the log and runs commands. A form's `fetch` decodes a stored value.
 """

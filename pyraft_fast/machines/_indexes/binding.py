@@ -49,8 +49,7 @@ class IndexBinding:
     def has_old_query_rules(self) -> bool:
         """Whether every node runs this write, and some may lack our checks for misleading queries.
 
-        We must then skip those checks too. Otherwise the write would fail here and succeed on a
-        node with an earlier release, and their states would diverge.
+        We must then skip those checks too, or the nodes' states would diverge.
         """
         return self.indexer.has_old_query_rules()
 

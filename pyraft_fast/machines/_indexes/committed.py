@@ -1,8 +1,7 @@
 """Builds a table's indexes from its committed items, and keeps them up to date.
 
-The base class calls `_build` for the existing items, and `_refresh` whenever changes have been
-stored. To remove an item's old entries, we compute them again from its old stored value, to which
-we keep a reference. The `reader` gives a value's indexed part, and `...` stands for no part at all.
+To remove an item's old entries, we compute them again from its old stored value, to which we keep a
+reference. The `reader` gives a value's indexed part, and `...` stands for no part at all.
 
 An unreadable item or a failing property must not keep a log entry from being applied. So we only
 note those here, and the commands that depend on them get the error.

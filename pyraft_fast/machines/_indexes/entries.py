@@ -1,11 +1,7 @@
 """The entries of one index, and the `Layout` by which they are made from a value.
 
-A layout has a `Column` for each indexed field, and turns those into the arguments for three
-functions of `_native._index`:
-
-    follow        returns the field at a path
-    fields_key    joins the sort keys of all columns, for one element of an indexed list
-    prefixes      does so for every element, or just once if no list is indexed
+A layout has a `Column` for each indexed field, and turns those into the arguments for the functions
+of `_native._index`.
 
 A page's *cursor* names an entry by its fields' values and its item's name.
 """

@@ -73,9 +73,7 @@ class Indexer(CommittedIndexes):
             return  # `prepare` has decided for the whole index
         for name, gap in index.gaps.items():
             # The query asks for one value of the unreadable field. We can read that value, so the
-            # item has another, such as a newer enum member, or None where we declare a str. The
-            # flag is set only for top-level enums, literals and strs. An unreadable number could
-            # still match, as 1.0 equals 1.
+            # item has another (see `Column.unreadable_is_unequal`).
             if gap.unreadable_is_unequal and gap.known_fields < equal_fields:
                 continue
             # `gap.prefix` covers the readable fields before the first unreadable one. The item
@@ -85,11 +83,7 @@ class Indexer(CommittedIndexes):
                 self.table.fetch(name)  # raises, unless the command has replaced the item
 
     def with_in_flight(self, index: Entries) -> EntrySet:
-        """Return the entries of an index, with the changes in flight if the command sees those.
-
-        A `Layer` lays those changes over the committed entries. Its `unseen` names the items for
-        which it is out of date.
-        """
+        """Return the entries of an index, with the changes in flight if the command sees those."""
         overlay = self.table.overlay
         layer = index.in_flight
         if overlay is None or not overlay.items:

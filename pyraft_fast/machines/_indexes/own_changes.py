@@ -1,9 +1,7 @@
 """Lets a command's queries see its own changes to a table.
 
 After `order.state = "paid"`, `by_state["paid"]` must find that order, although nothing is stored
-yet. The changes are in the table: `held` has the objects that the command can change in place, and
-`changes` has encoded values, with None for a removed item. We turn them into a layer for each
-index.
+yet. We turn the changes in the table's `WriteSet` into a layer for each index.
 
 A loop may alternate changes and queries, so a query updates only the items that have changed since
 the last one. The table reports those that are set or removed. Nothing reports a change in place, so
@@ -30,9 +28,6 @@ class OwnLayer(Layer):
     To hide an item, we have to decode it and compute its entries. So removed and expired items stay
     visible at first. `Query` filters them out by name, and has them hidden once they get in its
     way.
-
-    From `Layer`, it has `unseen`, the names that need an update, and `items`, which maps a name to
-    a pair: the item's entries below, and those in this layer.
     """
 
     def __init__(self, below: EntrySet) -> None:

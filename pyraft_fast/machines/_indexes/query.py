@@ -8,15 +8,7 @@ For an index over owner and price, `by_owner["ann"].values(low=10, high=20)` rea
 TOP is greater than whatever follows in an entry, which makes `high` inclusive. A `Query` lives for
 one call, so the layers that its constructor picks are up to date.
 
-An `Index` makes a `Query` for each call, and then uses one of `names`, `keys`, `values`, `count`
-and `page`. They read `_source`, which has up to three layers: the committed entries, the changes in
-flight, and the command's own changes. `take` returns some entries of a range, and `rest_of` the
-range that is left after the last of them.
-
-`layout.queried` has one *column* for each field that a bound can limit, and `layout.kinds` the
-first byte of each column's sort keys. An index *by key* is sorted by the dict's keys, and not by
-fields. `comparable` converts a bound to a value that has a sort key, and `standard` turns a number
-of numpy or an instance of a subclass into the plain Python value.
+The *subscript*, here "ann", fixes the first fields, and the *bounds* limit the next ones.
 """
 
 from __future__ import annotations
@@ -261,8 +253,7 @@ class Query:
     def _entries(self, reverse: bool, limit: int) -> list[bytes]:
         """Return up to `limit` entries of the range, without those of removed or expired items.
 
-        Hiding an item in the command's layer means decoding it. So the layer still shows those in
-        its `removed` and, if it `has_expired`, expired ones. We filter them by name.
+        The command's `OwnLayer` may still show such items, so we filter them by name.
         """
         own = self._own
         layer = self._layer
@@ -282,11 +273,7 @@ class Query:
             wanted = max(limit - len(existing), FILTERED_ENTRIES_MIN)
 
     def _existing(self, entries: list[bytes], own: OwnChanges, layer: OwnLayer) -> list[bytes]:
-        """Filter out removed and expired items, and hide the removed ones from later queries.
-
-        `hide_expired` adds up the entries that queries have had to filter. Once that work outweighs
-        decoding the expired items, it hides them all, and clears `layer.has_expired`.
-        """
+        """Filter out removed and expired items, and hide the removed ones from later queries."""
         table = self._table
         existing = []
         expired_count = 0

@@ -13,13 +13,9 @@ store. All other fields share one.
         revenue: int                 "shop"           "revenue"         950
         orders: dict[int, Order]     "shop.orders"    "7"               msgpack bytes
 
-So a *key* is the program's object, and a *name* is the string under which its item is stored.
-`databases.enter(store_name)` returns a store, and sets its clock. `get_untracked` is a plain lookup
-in its `data`. Commands do not see an expired item, but it stays until a log entry removes it.
-
-A *form* is a `ValueType`, whose `fetch` decodes a stored value and whose `keep` encodes one. Its
-`kind` is the Python type. It `is_simple` if values are stored without encoding, as a str or an int
-is, and `is_fixed` if they cannot be changed in place. `has_limits` means constraints.
+So a *key* is the program's object, and a *name* is the string under which its item is stored. The
+`ValueType` that encodes and decodes an item is called its *form*. Commands do not see an expired
+item, but it stays until a log entry removes it.
 
 The classes
 -----------
@@ -37,19 +33,11 @@ speed, a view is a single object. Each of its classes adds one job to the class 
 `StoreView` (`fields`), which the machine has in `_fields`. `assignments` and `attributes` decide
 what `self.name = value` means. `views` is the base of *derived views*, such as indexes.
 
-A `WriteSet` keeps mutable values as objects in `held`, and names those that were assigned in
-`assigned_names`. It has encoded values in `changes`, with None for a removal. `removed` names each
-removed item, even if it was set again, and `deadlines` has the new times of expiry. `fetch` returns
-GONE for a missing item.
-
-A *savepoint* undoes a call to another machine (`self.other`) if that raises. The *feed* reports
-changes to `node.changes`. A blocked command wakes when an item in its `read_set` changes.
-
 Where a write runs
 ------------------
-A write normally runs on one node, in the leader's *pipeline*, as part of a *batch* of calls. Its
-changes are *captured* for the log, and all nodes store them once they are committed. Until then
-they are *in flight*. The next write does not wait for that, so it looks in three places:
+A write normally runs on one node, in the leader's pipeline. Its changes are *captured* for the log,
+and all nodes store them once they are committed. The next write does not wait for that, so it looks
+in three places:
 
     1. its own changes          the `WriteSet`
     2. the changes in flight    the view's `overlay`, which `in_flight` keeps up to date
@@ -58,20 +46,9 @@ they are *in flight*. The next write does not wait for that, so it looks in thre
 Only such a write has an overlay, so `overlay is not None` also tests for one. A read must never see
 the changes in flight, which may yet be lost.
 
-Two kinds of writes run on every node instead, and store their changes directly: those that a *plain
-handler* calls, which is a program's command outside any machine, and those in *old logs*. To get
-the same result on nodes of different releases, they follow the `rules` of the *level*, a number on
-which the cluster agrees. Old logs are from below level 5, where `rules.computes_writes` is False.
-
-Data from other releases of the program
----------------------------------------
-- A record may have *unknown fields*, which this class does not declare. A write must keep them.
-- It may lack a new field with a *generated default*, such as `uuid4`. Each decoding would invent
-  another value, so only a command that stores that value may see it. Others get TryAgain.
-- A higher version of a class needs a *migration* (`_versions`). That converts the items, and runs
-  the program's `migrate` as a write. After the *switch* to the new class, converted values wait in
-  a *spare* store until they are moved into place.
-- A class's `drops` names removed fields whose data are to be deleted.
+Two kinds of writes run on every node instead, and store their changes directly: those that a plain
+handler calls, and those in *old logs*, from below level 5. To get the same result on nodes of
+different releases, they follow the `rules` of the cluster's level.
 
 Threads
 -------

@@ -116,8 +116,8 @@ class CounterTable(StoredDict):
 class PausedTtlTable(StoredDict):
     """A `Leases` field. Nobody can renew a lease in an outage, so its deadline moves afterwards.
 
-    A lease is an item with a deadline. `ttl_pause` adds the time of the outage to the deadlines of
-    each *registered* table, which is one whose name is in the replicated store `ttl_pause.TABLES`.
+    `ttl_pause` adds the time of the outage to the deadlines of each *registered* table, which is
+    one whose name is in the replicated store `ttl_pause.TABLES`.
     """
 
     def enter(self) -> None:

@@ -9,15 +9,7 @@ fields, and its `keep` encodes a value and puts them back:
     self.orders[7] = Order()                         a new one inherits the note, with a warning
     del self.orders[7]; self.orders[7] = Order()     after a removal, the key passes on nothing
 
-A record gets its unknown fields by the first of these rules that applies:
-
-1. An object that the write has fetched gets its own, even if it had none.
-2. A new record that is a whole item gets those of the item that it replaces, even if that had none.
-   Both must have the same class, and the write must not have removed the key in between.
-3. Any other gets those of a fetched record that it equals, unless several such records disagree.
-
-Unknown fields are rare, so tracking begins only when a write meets one, which sets
-`transaction.has_unknown`.
+`_values.unknown_fields` has the rules by which a record gets such fields.
 
 Writes use `encode_with_unknown`. But below level 10, a write that every node runs must store the
 same bytes as release 0.9, so it uses `encode_declared`, which does not keep unknown fields.
@@ -85,8 +77,7 @@ def encode_with_unknown(
         if type(old) is bytes and len(old) < len(stored):
             view.warn_growing(name, value)
 
-    # `is_misread` says that an enum's `_missing_` has supplied a *fallback* for a member that our
-    # class lacks. The merge copies parts of `before`, which must not bring dropped fields back.
+    # The merge copies parts of `before`, which must not bring dropped fields back.
     if form.has_fallbacks and before is not None and form.is_misread(before):
         return _with_unknown_members(form, stored, _without_dropped(view, form, before))
     return stored

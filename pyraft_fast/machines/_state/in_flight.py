@@ -101,10 +101,7 @@ class InFlight:
         """Hide the changes in flight again, and return how the batch depends on time.
 
         The result says whether its calls dealt with any deadline, and when the first item that they
-        saw alive expires, or 0. The log entry gets its timestamp only later. If that item has
-        expired by then, all nodes must skip the entry, and the batch runs again. If any deadline
-        was involved, the timestamp also must not precede the time at which the calls ran, or an
-        item that they saw as expired could still be alive.
+        saw alive expires, or 0. `overlay` explains how that limits the timestamp of the log entry.
         """
         self._transaction.overlays = None
         is_timed = False

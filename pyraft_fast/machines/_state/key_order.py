@@ -44,9 +44,7 @@ class KeyOrder:
         for name in chain(table.removed, changes):
             if (name in table.removed or changes[name] is None) and table.existed_before(name):
                 self._gone[name] = 0
-        # Mutable values are not encoded yet. They are in `held`, and in `assigned_names` if
-        # assigned. A value that was only fetched adds no key, so without `assigned_names` we can
-        # skip `held`.
+        # A value that was only fetched adds no key, so without `assigned_names` we can skip `held`.
         candidates = {**changes, **table.held} if table.assigned_names else changes
         for name in candidates:
             if name not in changes or changes[name] is not None:

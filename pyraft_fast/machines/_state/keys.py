@@ -5,9 +5,8 @@ A dict finds keys by equality, but a store finds names by their text. Two rules 
 - Equal keys must find the same item, so `orders[7.0]` finds the name "7".
 - A new key must come back from its name, since a loop has only the names.
 
-`key_form` is the keys' type. Its `name` and `key` convert in both directions, and `root.fits` tells
-whether a key has exactly the declared classes. `has_exact_values` is False below level 7. Other
-nodes may then lack the conversions that it enables, so we skip them to arrive at the same names.
+Below level 7, other nodes may lack the conversions that `has_exact_values` enables. So we skip them
+there, to arrive at the same names.
 """
 
 from __future__ import annotations

@@ -24,9 +24,6 @@ AnyView: TypeAlias = Any
 class MachineRules:
     """The rules of one level. Each flag's comment says what holds if it is True.
 
-    The *catalog* is the replicated record of each machine's version and types. A *timer* is a
-    stored call of a write, which runs at a set time.
-
     The methods give the answers of the newest level, which need no condition. A subclass in
     `_legacy` overrides them for earlier levels, and uses their arguments.
     """
@@ -99,11 +96,7 @@ class MachineRules:
         return True
 
     def counts_as_read(self, table: AnyView, value: object, is_get: bool) -> bool:
-        """Whether a `get` (with `is_get`) or a `setdefault` counts as reading the item.
-
-        A command that reads a number and then assigns one keeps the item's deadline, as in
-        `hits[ip] = hits.get(ip, 0) + 1`. An assignment without a read removes the deadline.
-        """
+        """Whether a `get` (with `is_get`) or a `setdefault` counts as reading the item."""
         return True
 
     def overrule_expiry(self, table: AnyView, name: str, value: object) -> bool | None:

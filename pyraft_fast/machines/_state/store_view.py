@@ -1,8 +1,7 @@
 """Lets a command fetch, assign and remove a store's items as Python objects.
 
 `fetch` decodes a private copy. A mutable copy is kept in `held`, so that a second `fetch` gives the
-same object, and `settle` finds changes in place. Encoded changes go into `changes`, with None for a
-removal. Both belong to the base class `WriteSet`.
+same object, and `settle` finds changes in place.
 
 Each access is reported to whichever of these exist:
 

@@ -2,8 +2,7 @@
 """The object that a command finds in `self.orders`: it imitates a dict, whose items may expire.
 
 Most methods turn a key into its name, and then call `fetch`, `has`, `assign` or `remove`, so only
-the items in use are decoded. `name_of` raises for a key of the wrong type, where `find_name` gives
-None. The base classes have those methods, and the command's `WriteSet`.
+the items in use are decoded.
 
 A plain assignment does not say whether an item keeps its deadline, so `_assign_expiring` guesses.
 It must know if the command has read the item, which the lookups note in `read_names`.

@@ -9,7 +9,8 @@ are stored. If it raises, none are. Take `self.orders["a"].state = "shipped"`:
     commit    captures the changes for the log, or stores them if every node runs this write
     end       drops the copies
 
-The runner of a command (`_execution`) makes these four calls.
+The runner of a command (`_execution`) makes these four calls. `commit` is not Raft's commit, which
+comes later for captured changes.
 """
 
 from __future__ import annotations

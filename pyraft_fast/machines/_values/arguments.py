@@ -4,9 +4,9 @@ Constraints, pydantic's validators and default factories run before the log. A w
 more than once, and must get the same arguments each time. For example, `SHOP.ADD {"item":"pen"}` is
 logged with the id that this node has made.
 
-A word that was completed in this way is *prepared*: it holds the final value, and is read without
-validators. `ArgumentIntake` prepares the words of one parameter, and `CallIntake` those of a whole
-call. When the command runs, the function from `reading` turns each word into its value.
+A word that was completed in this way is *prepared* (`conversions.words`). `ArgumentIntake` prepares
+the words of one parameter, and `CallIntake` those of a whole call. When the command runs, the
+function from `reading` turns each word into its value.
 """
 
 from __future__ import annotations

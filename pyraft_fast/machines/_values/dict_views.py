@@ -3,9 +3,7 @@
 A loop decodes one item at a time, and forgets those that the command has neither changed nor
 kept. So a search through a million items does not hold them all. `_loop` has the exceptions.
 
-`table` and `_mapping` are a `_state.tables.StoredDict`. It stores each item under a *name*, which
-is the text of its key. `table.key_form` and `table.form` are the types of its keys and values, and
-with `has_str_keys` the keys are strings, and so are their own names. We set `is_iterated` and
+`table` and `_mapping` are a `_state.tables.StoredDict`. We set its `is_iterated` and
 `has_read_items` to tell it how the running command has used it.
 """
 

@@ -50,7 +50,10 @@ class Change(Enum):
 
 
 class Difference(NamedTuple):
-    """One inner value that has changed. `given` or `back` may be ABSENT."""
+    """One inner value that has changed. `given` or `back` may be ABSENT.
+
+    `owner` has the class and the attribute in which it lies, and is None outside any record.
+    """
 
     change: Change
     owner: Owner

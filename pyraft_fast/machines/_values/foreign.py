@@ -44,10 +44,6 @@ class Foreign(PseudoScalar):
     as by writing a password as asterisks. So a value for the state or for Python code is read back,
     and refused if it differs, unless it is raw input (see `_is_input_for`). Keys and answers to
     Redis clients are not checked.
-
-    The base class sets `is_string` for a class with its own pydantic schema, other than `Json`.
-    Most of those are written as strings, as `HttpUrl` is. `Path` has no such schema, and so lacks
-    the flag.
     """
 
     def __init__(self, cls: Any, place: notices.Place, is_optional: bool = False) -> None:

@@ -11,14 +11,6 @@ validated, in one of two ways:
 A model's instance is recognized by the entry GIVEN in its data, which carries its
 `model_fields_set`.
 
-`RecordCodec` does the work, and calls the methods here at these points:
-
-    omit            before fields are lowered, if `may_omit`. An item set to UNSET is left out
-    lower_extras    afterwards, to add entries to the data
-    lower_other     instead, for a value of another class, or a model with custom output
-    lift_argument   instead of `lift`, when a node reads an argument
-    lift_extras     after an instance has been made from its fields
-
 To rebuild an instance, we lift its fields with INNER_ARGUMENT, which checks no limits. Then
 `validation.check` runs the validators on a copy of the whole, and raises if they refuse it.
 

@@ -27,8 +27,9 @@ class PseudoScalar(Scalar):
         self.is_unknown_to_msgspec = True
 
         # Most classes with their own pydantic schema, like `HttpUrl`, are written as strings, and
-        # the catalog records them as `str`. pydantic's `Json` may hold any data. For it and all
-        # other types, we replace the `str` in `infos`, which describes the type for the catalog.
+        # the catalog records them as `str`. `Path` has no such schema, and pydantic's `Json` may
+        # hold any data. For these and all other types, we replace the `str` in `infos`, which
+        # describes the type for the catalog.
         self.is_string = models.is_custom(cls) and cls.__name__ != "Json"
         if not self.is_string:
             self.infos[0] = msgspec_types.CustomType(cls)

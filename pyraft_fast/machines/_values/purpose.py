@@ -109,7 +109,7 @@ CONVERTED_CALL: Final = Purpose("call", "zones", "converted")
 
 # Reading the arguments of a Python caller, and of a Redis client, when the command runs. They need
 # no "zones". If an argument names a zone, the node that receives it logs its final value as a
-# *prepared* word, and such words are lifted with CALL instead.
+# prepared word, and such words are lifted with CALL instead.
 ARGUMENT: Final = Purpose("call", "argument")
 TEXT: Final = Purpose("call", "argument", "text")
 # Reading them when they first arrive, which also checks their constraints.

@@ -7,10 +7,8 @@ The check only warns, and never changes what is stored. So a node in production 
 checking a sample, while the test cluster and `pyraft-fast dev` check every value. Messages name
 types, attributes and lost dict keys, but show no other data, since those may be secret.
 
-`ValueType` calls `check`, and then skips as many values as `next_gap` says. A `Comparison` lists
-each `Difference`: its nature (`change`), the class and attribute where it lies (`owner`, or None
-outside any record), the program's value (`given`), and the decoded one (`back`). Either value may
-be ABSENT. An attribute is *derived* if it is no field, and a hook sets it at each load.
+`ValueType` calls `check`, and then skips as many values as `next_gap` says. An attribute is
+*derived* if it is no field, and a hook sets it at each load.
 """
 
 from __future__ import annotations

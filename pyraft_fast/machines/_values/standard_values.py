@@ -2,8 +2,6 @@
 
 msgspec refuses instances of most subclasses, such as numpy's float64, although programs pass them
 for a `float`. `standard` copies such a value to its standard class, if that loses nothing.
-
-`Real` holds the true `datetime` and `date`, which freezegun may replace in a user's test.
 """
 
 from __future__ import annotations

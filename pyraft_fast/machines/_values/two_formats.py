@@ -61,8 +61,7 @@ def is_marked(data: Any) -> bool:
 class TwoFormats(PseudoScalar):
     """A type with a codec for each format. `json_codec` is None if pydantic cannot handle the type.
 
-    Like every `PseudoScalar` codec, it counts as a scalar in a union. For `X | None`, the union
-    asks `or_none` for a copy that also takes None.
+    For `X | None`, the union asks `or_none` for a copy that also takes None.
     """
 
     def __init__(

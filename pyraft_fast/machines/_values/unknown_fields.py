@@ -4,7 +4,8 @@ Release 2 adds `note` to `Order`, and is rolled back. When release 1 ships an or
 stay, like a column under an ORM. So a record that a write stores gets the unknown fields of:
 
 1. the same object, if the write has fetched it, even if it had none;
-2. otherwise, for a whole item, the item that had its key;
+2. otherwise, for a whole item, the item that it replaces, even if that had none. Both must have the
+   same class, and the write must not have removed the key in between;
 3. otherwise, the fetched record that it equals, unless it equals several that disagree on them.
 
 Only the first is certain. So we warn if a write has met unknown fields in a class, and stores a new
@@ -86,9 +87,6 @@ class UnknownFields:
     The transaction decodes items with `fetch`, and encodes them with `keep`. Both use a purpose
     from `noting(self)`, which makes the codecs call this object for each record. After the write
     come `report` and `clear`. An *original* is a record that the write has fetched or received.
-
-    Most writes meet no unknown field, so the transaction starts to use this object only at the
-    first one. It then passes the values that it has already fetched to `note_plain`.
     """
 
     def __init__(self) -> None:

@@ -4,9 +4,6 @@ Validators are written for raw input, and `validated` gives them that. But a Pyt
 model that has been through them already, and may have changed it since. We must refuse it if it is
 invalid, although a validator may also refuse its own result. So `check` and `parsed` try other
 spellings of a value before they give up.
-
-A *root* model is pydantic's `RootModel`. It has the one field "root", and its input is that field's
-bare value. A field is *set* if it was passed or assigned, as opposed to having taken its default.
 """
 
 from __future__ import annotations

@@ -4,10 +4,7 @@ A decoded record no longer shows which fields its data lacked, or had in excess.
 and `unknown_fields` need to know that. So `records_in` walks the type, the data and the value side
 by side. It is much slower than a codec, and is meant for such rare cases.
 
-A *path* names a type inside another, as ".lines[]" does the elements of the field `lines`.
-`edges_of` gives an `Edge` to each direct child, with its codec and its piece of the path. Our paths
-must equal those in the schema, since `drops` are matched against them. A type with very many paths
-lists each record at only one of them, its *home*.
+Our paths (`places`) must equal those in the schema, since `drops` are matched against them.
 """
 
 from __future__ import annotations

@@ -48,16 +48,8 @@ On a node, this package runs in the serving thread, under the data lock, except 
 processes above. So the leader's *jobs* are generators, which yield the seconds that they want to
 wait, and commands run meanwhile.
 
-Terms
------
-- A `Lineage` has all classes of a machine, and a `Release` is one of them. In prose, a *release* is
-  one edition of the whole program. "Release 0.8" and the like are those of pyraft-fast.
-- The class *in charge* is the one whose version the state has. It is *shared* once all nodes have
-  announced it, and *recorded* once the catalog describes it.
-- A *rollback* is a return to a class of the same version that has been recorded before.
-- A *table* is a dict of a machine, and has its own store, with a name such as "shop.orders". The
-  other fields are *single values*, and share one store. An item's *name* is its key as stored.
-- A *path* names a part of the state, as in "orders[].price".
-- A *loss* is a message that says why a class would lose or misread stored data.
-- *Old logs* are from below level 5, where every node ran each migration.
+The class *in charge* is the one whose version the state has. It is *shared* once all nodes have
+announced it, and *recorded* once the catalog describes it. A *rollback* is a return to a class of
+the same version that has been recorded before. A *loss* is a message that says why a class would
+lose or misread stored data.
 """

@@ -1,8 +1,8 @@
 """Checks that a call means the same to its caller as to the class in charge.
 
 If version 1 of `pay` takes euros and version 2 takes cents, `pay(50)` must not reach the wrong one.
-So callers *pin* the command's name to a version, as in "bank.pay@1", and `self.other(Bank)`
-names a class. We also refuse the calls that would get in the way of a migration.
+So callers pin the command's name to a version, as in "bank.pay@1", and `self.other(Bank)` names a
+class. We also refuse the calls that would get in the way of a migration.
 """
 
 from __future__ import annotations
@@ -49,10 +49,9 @@ def admit_pin(lineage: Lineage, release: Release, method: Method, called: str) -
 def check_pin(lineage: Lineage, method: Method, version: int, wanted: int) -> None:
     """Raise unless a method of `version` means what it meant in the version `wanted`.
 
-    `since=1` promises that a command has meant the same since version 1, and a caller sends its
-    own `since` as `wanted`. Two classes' promises combine. If version 3 has `since=2` and
-    version 2 has `since=1`, then version 3 serves callers that want 1. Likewise, a later class
-    can vouch for the one in charge.
+    A caller sends its own `since` as `wanted`. Two classes' promises combine. If version 3 has
+    `since=2` and version 2 has `since=1`, then version 3 serves callers that want 1. Likewise, a
+    later class can vouch for the one in charge.
     """
     rules = lineage.transaction.current_rules()
     if not rules.computes_writes:

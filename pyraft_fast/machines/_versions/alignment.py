@@ -9,14 +9,12 @@ although the stored data do not, and that must not make us refuse a release. The
   used. A new field may change both the numbers and the place of the definition. `aligned` resolves
   the references at the paths that both types have.
 
-An *alternative* is a member of a union, or the only type if there is no union. Its *parts* are the
-types inside it. So `list[str] | None` is {"list": {"[]": {"str": {}}}, "None": {}}. A record's
-definition is like {"record": {".x": {"int": {}}, "#3": {}}}. A reference to it has just one part:
-{"record": {"=3": {}}}.
+A record's definition is like {"record": {".x": {"int": {}}, "#3": {}}}. A reference to it has just
+one part: {"record": {"=3": {}}}.
 
 A smaller type has no numbers, and repeats a record wherever it is used. Only a record inside itself
-becomes a reference there, such as {"enclosing record 0": {}}. `aligned` resolves those too if the
-other type has numbers.
+becomes a reference there, such as {"enclosing record 0": {}}, by its place among the records around
+it. `aligned` resolves those too if the other type has numbers.
 
 A comparison calls `aligned` once, and must still call `in_terms_of` at each path that it visits.
 `aligned` renames alternatives only if one of the types has numbers, and even then does not fill in

@@ -8,8 +8,6 @@ valid value with the wrong content:
 - a stored field that the converter has never seen, and so has lost;
 - a timer whose arguments its write would misread.
 
-`checked_converter` wraps the function once, and `converted` calls it for each value.
-
 The checks compare values as plain lists and dicts, since the old and new classes differ.
 """
 

@@ -36,7 +36,7 @@ class Description:
         """Return the paths by which this class knows a removed field that was recorded as `path`.
 
         Usually that is `path` itself. But in a very large type, a record has only its shortest
-        path, or *home* (`_values.places`), which a release may change. If there are several
+        path, or home (`_values.places`), which a release may change. If there are several
         candidates, we prefer those that are in `removed` already.
 
         For example, "shop.customer.phone" becomes "shop.boss.phone" if a new field `boss` has the

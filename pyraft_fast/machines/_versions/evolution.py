@@ -31,8 +31,7 @@ WRAPPED: Final = "NewType of "
 class Evolution:
     """Compares stored types (`old`) with those of a class (`new`), and collects the findings.
 
-    Types are nested dicts, `{alternative: {part: type}}`, as `schema` describes them. A record's
-    part is a field such as ".price", which ends with "?" if it has a default.
+    Both are in the form that `schema` describes.
 
     - `left_behind` has the types of the fields that earlier releases have removed, by path.
     - `stated` maps each name in a `Stored(name=...)` to the attribute that has this annotation.

@@ -12,9 +12,6 @@ old term's last entry. The next leader then ends the freeze.
 
 `migrate` runs in a forked child, which returns its changed items in lists called *pages*. Their
 deadlines lack the extensions since the fork, so `catch_up` adds those.
-
-A *lease* is an item with a deadline in a `Leases` field, which `PausedTtlTable` implements. The
-store `ttl_pause.TABLES` lists such a table once it has had a deadline.
 """
 
 from __future__ import annotations

@@ -4,9 +4,9 @@ A user's test is worth something only if it takes the path that production takes
 So we replace the driver's surroundings, and none of its decisions. There are no other nodes to wait
 for, no snapshot is written, and what would run in a child process runs in this one.
 
-A driver's *job* is a generator. It proposes log entries through its host, and yields until each
-is applied. `LocalHost` only collects the entry, and `local_entries` hands it to its caller before
-it resumes the job. Since this host lists no nodes, every class counts as shared.
+A driver's job proposes log entries through its host, and yields until each is applied. `LocalHost`
+only collects the entry, and `local_entries` hands it to its caller before it resumes the job. Since
+this host lists no nodes, every class counts as shared.
 """
 
 from __future__ import annotations

@@ -4,22 +4,13 @@ The new class needs to see the converted state, but nothing may change before th
 length of the run, each converted table reads through its `TableConverter`, and a table that moves
 to another field is swapped into that field's store. Afterwards we put everything back.
 
-Stopping `migrate`
-------------------
 A table stops `migrate` by raising TooManyItems at a size limit, Misread for data of another type,
 or MetUnknownFields to make it start over. The program could swallow these with a bare `except`. The
 table therefore also saves the exception in `transaction.migrate_signal`, and we raise it again.
 
-The transaction
----------------
-`run` makes the same four calls as any write:
-
-- `begin` opens the transaction. From then on, each view keeps the mutable objects that `migrate`
-  fetches or assigns in `held`, and encoded values in `changes`, with None for a removal.
-- `settle` encodes the held objects, and adds those that were assigned or have changed to `changes`.
-  Checks of the result read `changes`, so they must come after it.
-- `commit` captures `changes`. Any check that may refuse the migration must come before it.
-- `end` clears the views and closes the transaction, whether or not it was committed.
+`run` takes the transaction through the same four steps as any write. Checks of the result read the
+views' `changes`, so they must come after `settle`. Any check that may refuse the migration must
+come before `commit`.
 """
 
 from __future__ import annotations
@@ -86,10 +77,9 @@ class MigrateWrite:
             if self._transition.runs_migrate:
                 self._call_migrate()
 
-            # `held` has the mutable values that `migrate` has fetched. `settle` skips one that
-            # equals the stored value, unless `assigned_names` marks it as assigned. Suppose a
-            # converter turns [] into [1], and `migrate` empties that list again. Without the mark,
-            # the converter's [1] would stay in `changes`, and be stored.
+            # `settle` skips a held value that equals the stored one, unless `assigned_names` marks
+            # it as assigned. Suppose a converter turns [] into [1], and `migrate` empties that list
+            # again. Without the mark, the converter's [1] would stay in `changes`, and be stored.
             fields.assigned_names.update(fields.held.keys() & singles)
             transaction.settle()
             self._check_size(items_max, is_alone)
@@ -182,9 +172,8 @@ class MigrateWrite:
                 if transaction.migrate_signal is not None:
                     raise transaction.migrate_signal
             # A table raises TryAgain if a stored value does not fit its type, as with an enum
-            # member of a release that was rolled back. It saves that error in `pending_exception`,
-            # the field for any exception that makes a command wait or retry. If `migrate` has
-            # caught the error, it has gone on without the item, and must fail.
+            # member of a release that was rolled back. It saves that error in `pending_exception`.
+            # If `migrate` has caught the error, it has gone on without the item, and must fail.
             if isinstance(transaction.pending_exception, TryAgain):
                 raise transaction.pending_exception
 

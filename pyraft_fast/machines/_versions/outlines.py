@@ -17,8 +17,8 @@ and let a follower run some calls and propose their changes. Its write pipeline 
 merely removes a field of release 1, neither counts as newer: release 2 knows no additional field,
 and the additional field of release 1 is no longer wanted.
 
-A *batch* is a group of calls that one node sends to the leader. Below, `names` has the command of
-each call, and `code` is the batch's checksum of their types. A `nid` is a node's id.
+Below, `names` has the command of each call in a batch, and `code` is the batch's checksum of their
+types. A `nid` is a node's id.
 """
 
 from __future__ import annotations

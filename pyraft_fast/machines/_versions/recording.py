@@ -153,7 +153,7 @@ def _rollback_targets(release: Release, entry: CatalogEntry, new: Description) -
     if retyped_fields(release, entry):
         # The class gives an empty field another type. Earlier classes could not read its future
         # values, so no rollback remains. The negative number UNRECORDED is no checksum, and must
-        # stay: it tells `_legacy` that the state is from level 2, and keeps that level's answers.
+        # stay (see `CatalogEntry`).
         return [checksum for checksum in targets if checksum < 0]
     if new.is_legacy:
         return targets
@@ -232,8 +232,8 @@ def _withdrawn(lineage: Lineage, release: Release) -> dict[str, Labels]:
 def with_new_members(release: Release, entry: CatalogEntry) -> dict[str, Labels]:
     """Return `entry.withdrawn`, plus the members that a class adds to the recorded enums.
 
-    A class may store REFUNDED = 4 and be rolled back before it is ever recorded. So its members
-    count as withdrawn from the start, and `record` takes them out when all nodes have them.
+    They count as withdrawn from the start, since the class may be rolled back before it is
+    recorded. `record` takes them out when all nodes have them.
     """
     old, new = entry.labels, release.labels
     if release.shape.timers:  # they store the arguments of writes, as in `_withdrawn`

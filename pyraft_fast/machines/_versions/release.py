@@ -211,9 +211,9 @@ class Release:
 
         It is None if it equals the current one, or if a type is too large to describe in that way.
         """
-        # In a type with too many paths, each record is described at only one path, its *home*.
-        # Other types have no homes. Once the entry has a current description, a return to such a
-        # large class from below level 9 is not recognised, and is checked like any new class.
+        # Only a type with too many paths has homes (`_values.places`). Once the entry has a current
+        # description, a return to such a large class from below level 9 is not recognised, and is
+        # checked like any new class.
         if any(homes_in(form.codec) for form in self.shape.forms):
             return None
         return None if self.legacy.checksum == self.current.checksum else self.legacy.checksum

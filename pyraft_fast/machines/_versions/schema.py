@@ -11,9 +11,8 @@ object with one entry for each *alternative*, which maps that alternative's *par
 A "?" marks a field with a default. Joining the parts gives a path. Names of classes appear only
 where they are stored, so classes can be renamed and moved.
 
-We describe a type by walking its *codec*, a tree that mirrors the annotation. A `Scalar` is a leaf,
-whose `infos` have msgspec's description of each alternative. The descriptions are stored, and other
-releases of pyraft-fast compare theirs with them, so no name in them may change.
+The descriptions are stored, and other releases of pyraft-fast compare theirs with them, so no name
+in them may change.
 """
 
 from __future__ import annotations
@@ -81,9 +80,6 @@ def _describe(codec: Codec, where: str, outer: tuple[Codec, ...], walk: FieldWal
 
     `walk` decides where a record is written out. Elsewhere it becomes a reference, which
     `alignment` resolves.
-
-    A record inside itself is "enclosing record 0", by its place in `outer`. In a very large type,
-    records have numbers instead: the part "#3" marks the definition, and "=3" refers to it.
     """
     number = walk.numbers.get(codec)
     if isinstance(codec, RecordCodec):

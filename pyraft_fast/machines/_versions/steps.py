@@ -17,8 +17,7 @@ item meanwhile, the leader sends its converted value again, in a later `load` or
 After the switch, `entry.spare` lists only old data, and `entry.converting` has the tables whose new
 values still wait for `move`. Between jobs, the leader discards all that `entry.spare` lists.
 
-The *agreement* is a replicated record of the cluster's level and of the version of each command
-that may run. Setting it with `store.agree`, even unchanged, makes the node examine its machines.
+Setting the agreement with `store.agree`, even unchanged, makes the node examine its machines.
 """
 
 from __future__ import annotations
@@ -293,10 +292,9 @@ class MigrationSteps:
     def extend(self, store_names: list[str], gap_ms: int) -> CatalogEntry:
         """Add `gap_ms` to the future deadlines in these `Leases` tables and their spare stores.
 
-        A *lease* is an item that expires unless its owner renews it, such as a lock. A frozen
-        machine refuses renewals, so the leader sends this step about once a second to keep the
-        leases alive (`frozen_leases`). The spare stores have the deadlines that will apply after
-        `replace`.
+        A frozen machine refuses renewals, so the leader sends this step about once a second to keep
+        the leases alive (`frozen_leases`). The spare stores have the deadlines that will apply
+        after `replace`.
         """
         for store_name in store_names:
             # After an outage, `ttl_pause` extends the leases of all registered tables. A command

@@ -1,7 +1,7 @@
-"""Builds the graph of codecs for an annotation, or *hint*.
+"""Builds the graph of codecs for an annotation.
 
-A *codec* turns the values of one type into plain data and back, and holds the codecs of the types
-inside it. For `list[Order | None]`, where an `Order` has the field `count: Annotated[int, Gt(0)]`:
+Each codec holds the codecs of the types inside it. For `list[Order | None]`, where an `Order` has
+the field `count: Annotated[int, Gt(0)]`:
 
     ItemsCodec -> Choice -> RecordCodec(Order) -> Checked -> Scalar(int)
                          -> Scalar(None)
@@ -10,17 +10,6 @@ inside it. For `list[Order | None]`, where an `Order` has the field `count: Anno
 `annotated`. Those call `builder.build` for the types inside. A type that neither we nor pydantic
 can store raises TypeError. A declaration that makes no sense raises ValueError, so that pydantic
 does not take it over.
-
-- A *record* is a class with named fields, such as a dataclass or a pydantic *model*.
-  `models.is_validated` holds for pydantic's models and for its dataclasses.
-- A *limit* such as `Gt(0)` accepts or refuses a value, and a *validator* may also replace it. Both
-  wrap a codec in `Checked`, and `codec.bare` is the codec without them.
-- A *foreign* type, such as a URL, is one that pydantic writes and reads for us. Its codec,
-  `Foreign`, raises TypeError if pydantic cannot. It is a `PseudoScalar`: unions treat it like a
-  scalar.
-- A `Backlink` stands for an alias inside itself.
-- `Stored(name="old")` lets a renamed field, or class in a union, keep its name in the data.
-  `stored.split` returns an annotation without its `Stored`, and that `Stored`.
 
 The choice of a codec decides the stored bytes. Old data must stay readable, and during an upgrade
 we must write as the older nodes do. That explains the cases that name a release of pyraft-fast:

@@ -28,8 +28,7 @@ def build_annotated(
 ) -> Codec:
     """The codec of `Annotated[hint, *metadata]`, with a check of the `limits` among those.
 
-    The metadata may also tell pydantic how to write a class that we refuse. A pydantic field's
-    `default` is exempt from the limits, since pydantic does not normally validate defaults.
+    The metadata may also tell pydantic how to write a class that we refuse.
     """
     _, storage = stored.split_metadata([*metadata])
     # `Stored` belongs on a record's field or a union's alternative. Those have taken it out

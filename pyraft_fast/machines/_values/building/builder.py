@@ -110,7 +110,8 @@ class Builder:
     def or_foreign_on_any_error(self, hint: Any, make: Callable[[], Codec]) -> Codec:
         """Like `or_foreign`, for a type that release 0.8 left to pydantic as a whole.
 
-        A program that ran on that release must still start, so every kind of refusal falls back.
+        A program that ran on that release must still start, so every kind of refusal falls back,
+        even if we now find a mistake inside the type.
         """
         known = dict(self.record_codecs)
         try:

@@ -2,12 +2,6 @@
 
 `build` first resolves aliases and quoted names, and notices an alias that contains itself. `_build`
 then decides by the outermost type, such as the `list` in `list[Order]`.
-
-The base class, in `builder`, has the `context` of the current annotation, which `within` changes
-for one descent. It also has two ways to leave a type to pydantic if we cannot build its codec.
-`or_foreign` is the usual one, and catches only TypeError. `or_foreign_on_any_error` also catches
-ValueError and NameError. It is for types that release 0.8 passed to pydantic without looking
-inside: a program that ran on 0.8 must still start, even if we now find a mistake in there.
 """
 
 from __future__ import annotations

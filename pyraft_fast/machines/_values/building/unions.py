@@ -109,10 +109,8 @@ def _tagged(
             name += "+"
         alternatives[name] = member.bare
 
-    # An inner union is called "UnionType" before Python 3.14, and "Union" from then on.
     # `stored_tags` gives the state the same tag on all nodes. Arguments and answers keep this
-    # Python's name (`sent_as`), since their reader may run release 0.8, which does not translate
-    # it.
+    # Python's name, as `Tagged` explains for its `sent_as`.
     tags = builder.stored_tags([*alternatives])
     return builder.tagged_codec(
         dict(zip(tags, alternatives.values(), strict=True)),

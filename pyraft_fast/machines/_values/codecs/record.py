@@ -2,21 +2,14 @@
 """Turns data back into records. This completes their codec, which inherits the other direction.
 
 Data outlive the class that wrote them. So `lift` gives a missing field its default, and tolerates
-*unknown* fields, which the class does not declare. An instance cannot hold those, but a write must
-not delete them. So we hand them to `purpose.unknown_fields`, which puts them back when the record
-is lowered.
+unknown fields. An instance cannot hold those, but a write must not delete them. So we hand them to
+`purpose.unknown_fields`, which puts them back when the record is lowered.
 
 Stored data and answers go through `read_regular` if they can, or else `lift`. An argument goes
 through `lift_argument`, which lets the class's `__post_init__` refuse it.
 
 Throughout, `entries` are a record's data by stored name, `fields` are its values by attribute, and
 `items` are the entries in the order of declaration, with UNSET for an absent one.
-
-`RecordLayout` sets the attributes. `_rebuild` makes an instance without `__init__` where it can,
-and is None for a TypedDict. If it runs a hook, it undoes the hook's edits to the fields. `tag` is
-empty except for a tagged msgspec struct. `stored_names` maps the own name of each renamed field to
-its stored name. `has_more_than_fields` marks a model that `lift_extras` must complete, and
-`takes_any_field` one that allows extras.
 """
 
 from __future__ import annotations

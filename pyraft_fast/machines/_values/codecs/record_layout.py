@@ -2,8 +2,7 @@
 """Describes the data of a record class: which fields they have, and under which names.
 
 A record's data are a map of its fields. Named tuples, and msgspec structs with `array_like`, are
-arrays instead. Data outlive the class that wrote them, so they may also have *unknown* fields,
-which this class does not declare.
+arrays instead.
 
 This is the first of the three classes that make up a record's codec. `RecordLowering` adds the way
 from an instance to its data, and `RecordCodec` the way back. We work out here all that they need to
@@ -123,7 +122,6 @@ class RecordLayout(Codec):
 def is_required_in(field: records.RecordField, purpose: Purpose) -> bool:
     """Whether data must have a field.
 
-    Release 0.6 overlooks a `NotRequired` in a quoted annotation, and cannot read data without that
-    key. `was_required` includes such keys.
+    `was_required` includes the keys without which release 0.6 cannot read the data.
     """
     return field.is_required or (purpose.is_legacy and field.was_required)

@@ -10,10 +10,6 @@ release may be in the cluster. So it skips `omit` and `check_extras`.
 
 pydantic keeps a model's extras in the attribute EXTRA, and the names of the fields that were passed
 or assigned in FIELDS_SET.
-
-`RecordLayout` sets the attributes. `_class` is the class of the values, which is `dict` for a
-TypedDict. `has_more_than_fields` marks a model that may have extras, private attributes, a hook or
-`use_enum_values`. With `has_custom_output`, the class decides which fields Redis clients see.
 """
 
 from __future__ import annotations

@@ -7,9 +7,8 @@ of a Decimal as a float if the union has both. It also gives equal keys the same
 
 To *spell* a value is to choose its data where several would do, such as 1.0 or 1 for a float.
 
-A pass with `is_legacy` must store and refuse exactly as release 0.6 does. So it does not call
-`standard_values.standard`, which turns a number of numpy or a subclass without data into a standard
-value.
+A pass with `is_legacy` must store and refuse exactly as release 0.6 does, so it does not call
+`standard_values.standard`.
 """
 
 from __future__ import annotations
@@ -75,7 +74,7 @@ class Scalar(Codec):
     def __init__(self, hint: Any) -> None:
         Codec.__init__(self)
         self.hint = hint
-        self.infos = _alternatives_of(hint)
+        self.infos = _alternatives_of(hint)  # msgspec's description of each alternative
 
         self._members: dict[Any, Any] = {}  # of enums and literals, by their data
         classes: set[Any] = set()

@@ -1,8 +1,9 @@
 """Matches the fields of a stand-in with those of the declared record class.
 
 Where an `Order` is declared, a program may pass a dict, a tuple, or a `v1.Order` from before a
-migration. We lower each of its fields with the codec of the declared field, and refuse it if the
-two seem not to match. `RecordCodec.lower_other` chooses the method, and goes on with its result.
+migration. Such a value is a *stand-in*. We lower each of its fields with the codec of the declared
+field, and refuse it if the two seem not to match. `RecordCodec.lower_other` chooses the method, and
+goes on with its result.
 
 A renamed field has two names. In `subject: Annotated[str, Stored(name="title")]`, "title" is the
 *stored name*, for the state and other Python processes. Programs and Redis clients use the *own* or

@@ -6,9 +6,6 @@ There are four ways. `take` accepts the result of each, and the last three are s
     pack_reply     the same data as msgpack, a `PackedAnswer`, for a write's result in the log
     encode_reply   the stored format, as `Encoded`, for a read's remote caller with our classes
     copy           new objects, for a caller in this process. `Unshared` marks them as its own
-
-RETURN is the purpose for Python callers. HAND_OVER is its variant that leaves scalars as objects,
-and RECEIVE reads an answer in the stored format. SHOW is for Redis clients.
 """
 
 from __future__ import annotations

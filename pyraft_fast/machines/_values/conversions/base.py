@@ -29,7 +29,7 @@ class BaseConversions:
     ) -> None:
         self.kind = kind
         self.root = root
-        self.codec = root.bare
+        self.codec = root.bare  # without its outermost constraints
         self.traits = traits
         self.is_simple = is_simple
 

@@ -1,4 +1,4 @@
-"""Turns the keys of a machine's dict, or *table*, into text and back.
+"""Turns the keys of a table into text and back.
 
 Each item is stored under a string, its *name*. A key whose data are a string is named by that
 string, and any other by its JSON:

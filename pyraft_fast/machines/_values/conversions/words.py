@@ -1,4 +1,4 @@
-"""Turns a command's arguments into the *words* in which they travel, and back.
+"""Turns a command's arguments into the words in which they travel, and back.
 
     sender              word
     a Redis client      text: `3`, `2026-01-31T12:00:00Z`, or JSON for a container or a record

@@ -5,20 +5,7 @@ has to look for time zones. So we inspect a type once, and each such question th
 flag. A flag is usually true if it holds anywhere inside the type. Each module adds the flags for
 one topic.
 
-We inspect a type through its *codecs*, which convert values to plain data and back. There is one
-for each type in the annotation, and `walk` yields them all:
-
-    Scalar        a number, string, enum or the like, or a union of these. `infos` has msgspec's
-                  description of each alternative, and `allows` searches those
-    ItemsCodec    a list, a set or the like
-    RecordCodec   a *record*: a class with `fields`, such as a dataclass or a pydantic *model*
-    Choice        any other union, whose alternatives are its `members`
-    PseudoScalar  a type that msgspec does not know, and that counts as a `Scalar`. There are three:
-      Foreign     a *foreign* type such as `Path`, which pydantic writes as JSON data
-      TwoFormats  a type such as `Iterable`, whose data may be ours, or pydantic's if they are old
-      Members     an enum with unusual values, whose data are in `values`
-
-A *table* is a dict of a machine, whose items are stored one by one.
+We inspect a type through its codecs, all of which `Codec.walk` yields.
 """
 
 from __future__ import annotations

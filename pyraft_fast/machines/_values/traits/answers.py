@@ -49,11 +49,7 @@ class AnswerTraits(TypeContents):
 
 
 def _may_show_other_fields(record: RecordCodec) -> bool:
-    """Whether a record's output may differ from its declared fields, as with a serializer.
-
-    `has_more_than_fields` marks a model with `extra="allow"`, `use_enum_values`, private attributes
-    or a hook.
-    """
+    """Whether a record's output may differ from its declared fields, as with a serializer."""
     return record.has_custom_output or record.has_more_than_fields
 
 
