@@ -35,6 +35,5 @@ The serving loop's thread calls this when a handler table changes. Three rules m
 The search can miss things. `_server.digests` still notices if a handler's results then differ.
 
 A *library* is any module outside the program, such as an installed package. Its source never
-counts. To *spell* a tree is to turn it into the strings that are checksummed. Here, *words* are
-those strings, and a `Target` is the variable, module or library object that a name refers to.
+counts.
 """

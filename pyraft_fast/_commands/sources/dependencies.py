@@ -24,15 +24,7 @@ level 10 on, nodes compare `named_checksum`, which counts each definition under 
 Agreements hold both checksums, so a change to what counts needs a new level.
 
 `handlers` calls `add_function` for each function of the handler, `add_owner` for the class of each
-object that it is bound to, and then `checksum`. The search relies on these lookups:
-
-    names.resolve(module, node)   the targets that a name refers to, or [] if that is unknown
-    names.origins(variable)       the same for a variable, which may only be imported
-    names.uses(variable)          the places in the program that refer to a variable
-    module.mentions[name]         the names and attributes with that spelling, whatever they mean
-    module.defined_by(node)       the variable that a `def` or `class` binds
-    changes.chain_from            the expressions that begin with a use: `a`, `a.b`, `a.b(c)`
-    changes.receiving_call        the call that has an expression as an argument, or None
+object that it is bound to, and then `checksum`.
 """
 
 from __future__ import annotations

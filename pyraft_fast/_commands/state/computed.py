@@ -11,12 +11,8 @@ A *computed* entry is a batch as its node sent it, behind one more command:
 It takes effect only if the machines' state has the id A, and then gives the state the id B.
 Otherwise all nodes skip it, and the batch is executed again.
 
-If a batch has nothing but calls, its entry is a *change set*, which further such batches of any
-node may share. Results that are too long for one entry go ahead in PART commands.
-
-Results are *in flight* from when they are computed until their entry is applied. The leader's
-*pipeline* does not wait for that, and runs later calls on top of their changes. A *migration*
-converts a machine's data for a new version of its class; its steps are logged like calls.
+If a batch has nothing but calls, its entry is a change set, which further such batches of any node
+may share. Results that are too long for one entry go ahead in PART commands.
 """
 
 from __future__ import annotations

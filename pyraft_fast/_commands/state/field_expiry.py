@@ -10,9 +10,6 @@ has 30. So we check an index entry against its hash before we act on it, and bot
 same fields.
 
 A `clock` here is 0 for the log's clock, and 1 for the wall clock (see `store`).
-
-Both a hash's `field_deadlines` and an index have `first(clock)`. It returns the earliest time on
-that clock, as a positive number, together with its field or key.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ A restore must adjust the counters of our ready-made machines (`counters`), and 
 cannot recognize them by their data: a program's own machine may have `entries`, `names` and a
 `version`, just like our `Config`.
 
-So the leader, which has the class, records the kind in the *catalog*: the named store with a JSON
-entry for each machine (`agreement.MACHINES`). Levels before 10 have no such record.
+So the leader, which has the class, records the kind in the catalog (`agreement.MACHINES`). Levels
+before 10 have no such record.
 """
 
 from __future__ import annotations

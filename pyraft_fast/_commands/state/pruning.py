@@ -6,9 +6,8 @@ If a handler has left a Python set in `{"id": 7, "tags": {"a"}}`, every snapshot
 Pruning loses data, so an operator must ask for it with RAFT.REPAIR PRUNE. Only older levels do it
 automatically.
 
-A repair, which copies one node's data to those that differ, cannot wait for an operator: they take
-no commands until they have its snapshot. So it uses `with_texts`, which keeps what a person needs
-to restore the values.
+A repair cannot wait for an operator, since the nodes that differ take no commands until they have
+its snapshot. So it uses `with_texts`, which keeps what a person needs to restore the values.
 """
 
 from __future__ import annotations

@@ -15,8 +15,8 @@ suspension records the two *sides* of the difference, with the time at which eac
 Once all nodes of either side have been restarted, the settings may agree, and the leader ends the
 suspension. Ending it at any restart would cost another repair while node 2 still differs from 3.
 
-A *full check* compares a large value some time after handlers have used it (`full_checks`). It can
-therefore name only the handlers that may have caused a difference.
+A full check (`full_checks`) comes some time after handlers have used a value. It can therefore name
+only the handlers that may have caused a difference.
 """
 
 from __future__ import annotations

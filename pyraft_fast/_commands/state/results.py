@@ -1,15 +1,14 @@
 """The result of a machine's write, and its form in the log. No other module knows that form.
 
 The leader runs a write and makes a `Result`. Every node reads it from the log as a `LoggedResult`,
-and stores its changes. A machine keeps its fields in one store, and each table in another,
-with a name such as "orders.items".
+and stores its changes.
 
 In the log, a result is `[kind, answer, deltas]`. Each *delta* is `[store_name, items, deadlines,
 removed]`, the changes to one store. The answer is packed once, by the node that runs the call.
 
-An entry holds its results in one of two ways (`computed`). A *change set* has only calls, and is
-applied as a whole. Any other entry may mix calls with Redis' commands, and is applied one command
-at a time. A call's *position* is its place among the entry's commands.
+A change set is applied as a whole. Any other entry may mix calls with Redis' commands, and is
+applied one command at a time (`computed`). A call's *position* is its place among the entry's
+commands.
 """
 
 from __future__ import annotations

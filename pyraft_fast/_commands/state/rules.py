@@ -5,27 +5,13 @@ would differ from the others'. So the code keeps both behaviours, and chooses by
 (`agreement`): `if store.level >= rules.LAST_ENTRY`.
 
 This file is an index. Each comment states the new behaviour; search for the name to find the code
-and the old behaviour. `Schedule`, `Queue` and `Limits` are machines in `ready`, and the *catalog*
-is the replicated record of each machine's version and schema.
+and the old behaviour. `Schedule`, `Queue` and `Limits` are machines in `ready`.
 
 Two things are not listed: new write commands, whose specs name their level, and levels below 5,
 which `_legacy` replays (see `behaviour`).
 
 A machine's write normally runs on one node, so most changes to it need no level. But "a write that
-a handler calls" is a machine's write inside a plain handler, and every node runs that. An *index*
-finds the items of a machine's table by a value or range. `Leases` is a table whose items expire
-unless they are renewed, and a *timer* is a call that is scheduled for later.
-
-More terms in this list:
-
-- `Schedule` runs jobs at set times. A *run* is one occurrence of a job, which a *worker* claims and
-  then reports as `done`. Sleeping jobs are listed by their *time slot*.
-- `Limits` is a rate limiter, which counts uses in *windows* of time.
-- A *record* is a structured value: a dataclass or the like in a machine, and a dict or list in a
-  plain handler. "Handler" always means a plain handler.
-- A *migration* converts a machine's data for a new version of its class.
-- A script has a budget of *steps*, so that all nodes stop an endless one at the same point.
-- A *suspended* command is refused, because it has made the nodes' data differ (`repairs`).
+a handler calls" is a machine's write inside a plain handler, and every node runs that.
 """
 
 from typing import Final

@@ -15,12 +15,6 @@ are below `EARLY_END`, as the build finds them. So there are three kinds of curs
 
 Such pages depend on how far one node has got. A script that every node runs needs *repeatable*
 pages instead, for which the index is completed first.
-
-`HashOrder` does not hold the dict that it indexes, so each of its methods gets that first:
-
-    read(names, n)              indexes about n more names; returns whether it is complete
-    early(names, n)             returns the new n, and the early elements after the first n
-    page(names, hash, count)    returns the next cursor and a page, or None if the index is stale
 """
 
 from __future__ import annotations

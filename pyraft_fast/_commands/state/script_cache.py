@@ -3,8 +3,7 @@
 Every node must find the same scripts when it applies an EVALSHA. So unlike in Redis, this cache is
 replicated and stored in snapshots.
 
-The cache also holds two notes about the log entry in which scripts are running. A script's time
-limit is counted in *steps*, so that every node stops it at the same point (`script_limits`).
+The cache also holds two notes about the log entry in which scripts are running.
 """
 
 from __future__ import annotations

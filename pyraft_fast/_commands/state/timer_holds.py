@@ -1,12 +1,7 @@
 """Works with the stored timers of machines, for code that may lack the program's classes.
 
-A timer is a call of a machine's write that is to run later (`machines._classes.timer_table`). An
-operator can keep one timer or all of them from running, with RAFT.TIMER HOLD. Such *holds* are keys
-in a named store, and so are replicated.
-
-A timer that was set with a delay keeps that delay when the wall clock is corrected. For that, its
-field `clock` has the store's `shift_ms` at the time, as text. If it says "0" and the shift is now
-5000, the clock was set forward by 5 s, and the timer is due 5 s after its stored time.
+An operator can keep one timer or all of them from running, with RAFT.TIMER HOLD. Such *holds* are
+keys in a named store, and so are replicated.
 """
 
 from __future__ import annotations

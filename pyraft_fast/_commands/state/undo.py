@@ -17,10 +17,7 @@ The digest of a large container covers only part of it, and the job may have com
 There we take back nothing but the unstorable values themselves. The handler's write then ends as if
 its assignment had raised the error.
 
-`ValueChecker.refuse` calls `undo` after the handler has ended. `stored` is the tracker's record of
-that run: `is_as_fetched` compares a value with the digest taken at the fetch, `digests_all_of` says
-whether a digest covers all of a value, and `named` lists the keys of a dict that occur among the
-command's words. After `forget_change`, the write's error no longer says that the change was kept.
+`ValueChecker.refuse` calls `undo` after the handler has ended.
 """
 
 from __future__ import annotations
