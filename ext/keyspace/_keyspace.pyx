@@ -1,8 +1,8 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, always_allow_keywords=True
 """The dict that holds a database's keys, which handlers see as `node.data`.
 
-A *handler* is a function that the user's program has registered as a command. It treats the data as
-an ordinary dict, and every node runs it if it writes. Ordinary Python can easily make nodes differ:
+A handler treats the data as an ordinary dict, and every node runs it if it writes. Ordinary Python
+can easily make nodes differ:
 
     node.data["a"] = 1                  # in a read, which only one node runs
     node.data["a"]["tags"] = {"x"}      # a set, which a snapshot cannot hold
@@ -26,39 +26,8 @@ They are all included here, and share one namespace. Start with `_keyspace_track
     saving memory            packed, views, strings, raw
     avoiding pauses          _growing.pxi, growth, freeing
 
-`_commands.state` owns the keyspaces, and has the slow paths. As there, a command's *words* are its
-name and arguments. The *level* is the cluster's feature version: old logs must replay exactly, so
-some branches keep what older levels did. A *machine* is a class with replicated fields, whose
-writes run on one node. A *tagged scalar* is a Decimal, a date or the like (`_scalars.pyx`).
-
-More terms
-----------
-- The *store* is the Python object that owns one database's keyspace and its *deadlines*, the times
-  at which keys expire. Both report each access to the database's *tracker*.
-- A handler runs built-in commands with `node.call`. It is also called a *plain* handler, to tell it
-  from a machine's method. The digest of one of its runs is its *outcome*.
-- A value is *storable* if a snapshot restores it unchanged. `category` classifies a value as
-  SCALAR, CONTAINER or UNSTORABLE. A part is *shared* if something else refers to it too, which we
-  tell by its reference count, `refs_of`.
-- `tracker.stored` checks those two things after a write handler. It first looks only at the
-  *chosen* entries of a container, which are the likeliest to have changed. A *survey* then walks
-  the rest, unless the value is large. In that case a later log entry does, in a *full check*.
-- Redis' lists are deques. A handler gets a short one as a `list`, and *holds* it until it returns.
-  A *long list* has three parts: the deque `middle.front`, the packed `middle.blocks`, and its tail
-  in the object itself.
-- A set has its members in the list `items`, and their indexes in the dict `places`. A sorted set
-  has the dict `scores`, and its order in `entries`, a `Ranks`. A type's *form*, such as FORM_ITEMS,
-  says which layout it has. Its *type code* is its number in snapshots.
-- In a sharded cluster, the tracker's *guard* keeps a handler to the keys of one hash slot.
-- A *wide* str has two or four bytes per character in memory; `PyUnicode_KIND` is that width.
-- Expiry has two clocks. A duration, as in `EX 10`, runs on the *log's clock*, which stamps the
-  entries. A date, as in `EXAT`, is on the *wall clock*, which follows the system time.
-- A *tree* is a value of nested dicts that commands address by path.
-- A write handler's *checker* is the Python object that words its errors and warnings, and undoes
-  unstorable changes (`_commands.state.value_check`).
-- `data.put` sets a key without any check, packing or report to the tracker. `data.live` looks one
-  up without a report. `kind_of` is an object's exact type.
-- `sizes` holds the limits from `_base/thresholds.py`. `_nothing` stands for no key or no value.
+`_commands.state` owns the keyspaces, and has the slow paths. Old logs must replay exactly, so some
+branches keep what older levels did. `sizes` holds the limits from `_base/thresholds.py`.
 
 Threads
 -------
@@ -195,8 +164,7 @@ cdef class Keyspace(GrowingDict):
     """A dict that reports touched keys to its `KeyTracker`.
 
     After `pack`, it stores wide strings and rarely used collections in packed form, and unpacks
-    them on access. The packed form is visible only through explicit calls such as
-    `dict.get(keyspace, key)`.
+    them on access.
 
     The methods call the tracker in this order:
 
@@ -356,12 +324,12 @@ cdef class Keyspace(GrowingDict):
         return self.unpack_in_place(key, <object> found) if is_packed(found) else <object> found
 
     cpdef object live(self, object key):
-        """The value at `key`, or None, without tracking."""
+        """The value at `key`, or None, without tracking. A packed one is unpacked in its place."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         return None if found is NULL else self.unpacked_at(key, found)
 
     cpdef object get_unpacked(self, object key):
-        """Like `live`, for reading only: the result may be a copy."""
+        """Like `live`, for reading only: the value stays packed, so the result may be a copy."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             return None
@@ -484,7 +452,7 @@ cdef class Keyspace(GrowingDict):
         return repr(dict(self.pairs()))
 
     def keep(self, key, value, /):
-        """Set a key and keep its deadline."""
+        """Set a key without checking the value, and keep its deadline."""
         self.tracker.check_change(key)
         if self.tracker.in_write_handler():
             self.tracker.notes.note_replaced(key, PyDict_GetItemWithError(self, key))

@@ -3,9 +3,6 @@
 # `DeadlineTable` (_deadlines.pyx) stores them in the order of expiry. They are replicated data just
 # like values, so this subclass passes each access through the keyspace's tracker. A read cannot set
 # a deadline, for example, and a new deadline breaks a WATCH.
-#
-# In the base class, `arrays.count` is the number of deadlines, and `find` returns the number of a
-# key's entry, which is negative if it has none.
 
 
 @cython.final

@@ -7,16 +7,19 @@
 # counts only by its type, its length and, if it is ordered, both ends. The limits shrink with
 # `level`, which in this file is the depth of nesting:
 #
-#     level                               0    1    2    3
-#     digested in full up to (LIMITS)   128   16    8    4    elements
-#     otherwise, at each end (ENDS)       8    1    1    1
+#     level                                        0    1    2    3
+#     digested in full up to (LIMITS)            128   16    8    4    elements
+#     otherwise, at each end of
+#         a list, tuple or Redis set (ENDS)        8    1    1    1
+#         a sorted set                             1    1    1    1
+#         a dict, hash or Python set               0    0    0    0
 #
 # A digest that starts at the level WHOLE has no such limits. Even then, an int of over 16 KiB
 # counts only by its ends, and a stream by a summary that differs after every change.
 #
 # Two numbers are mixed by a folded 64-by-64-bit multiplication, as in wyhash. Ordered elements are
-# mixed in order, and those of a dict or Python set are summed. A Redis set counts as ordered, since
-# its order decides what SPOP takes, and must be the same on all nodes.
+# mixed in order, and those of a dict, a Python set or a small sorted set are summed. A Redis set
+# counts as ordered, since its order decides what SPOP takes, and must be the same on all nodes.
 #
 # We call no method of the program's classes: built-in containers and their subclasses are walked
 # through the C API, and an unknown object counts by the name of its type.

@@ -6,9 +6,6 @@
 # Unlike a command's digest, this one covers data of any age, which one node may have from the log
 # and another from a snapshot. So it ignores what a snapshot or packing may change: the class of a
 # list or dict, whether a value is a member of an enum, and how a text is split into characters.
-#
-# `digest_value(value, WHOLE)` hashes all of a value, whereas an ordinary digest skips the middle of
-# a long text. A dict's entries are summed, so that their order does not matter.
 
 cdef enum:
     BYTES_PER_VALUE = 128  # so many bytes of text take as long to digest as one more value

@@ -8,10 +8,8 @@
 #     checker          words errors and warnings, and undoes changes (`_commands.state.value_check`)
 #     outcome          gets the digest of its changes (_keyspace_outcome.pxi)
 #
-# The dispatch table holds `WriteHandler.call` in place of the handler. `tracker.enter` switches to
-# the rules for a write handler, under which the keyspace checks and records each access, and
-# `leave` switches back. `tracker.calls` runs the handler's `node.call`s; it is None until one
-# occurs.
+# The dispatch table holds `WriteHandler.call` in place of the handler. `tracker.calls` runs the
+# handler's `node.call`s; it is None until one occurs.
 
 
 @cython.final

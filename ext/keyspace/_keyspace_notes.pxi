@@ -3,9 +3,6 @@
 # The tracker adds a note at each access. When the handler ends, `WriteHandler` uses the notes to
 # digest its changes, to clean up deadlines, and to warn of likely mistakes. Most runs need few of
 # these collections, so each is None until it is used.
-#
-# An *undo* puts a container's old contents back if the handler has left an unstorable value in it.
-# It verifies them against the digest that the container had when it was fetched.
 
 
 @cython.final
@@ -13,8 +10,8 @@
 cdef class WriteNotes:
     """The notes of one run. Runs do not nest, and `end` must follow even if the handler raises.
 
-    They make the run's *outcome*: a digest of its changes, which is compared between nodes and in
-    a replay. The tracker leaves out what `node.call` does, which counts by its words.
+    They make the run's outcome. The tracker leaves out what `node.call` does, which counts by its
+    words.
     """
 
     # Says how each key was touched. It is None if neither an outcome nor an undo needs that.

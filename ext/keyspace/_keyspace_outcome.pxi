@@ -161,9 +161,7 @@ cdef u64 digest_changes(
 ) except? 0:
     """The digest of what a plain handler has changed.
 
-    For each key, `touched` has True if it was assigned, False if it was changed in another way, or
-    else the digest that its container had when it was fetched. A key is *faulty* if it is known to
-    hold an unstorable value.
+    _keyspace_notes.pxi explains the values in `touched`.
     """
     cdef u64 total = 0
     cdef u64 now

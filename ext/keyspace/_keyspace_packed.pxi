@@ -9,8 +9,7 @@
 # - it is quick to unpack. Its *cost* is its characters plus `ELEMENT_COST` for each element.
 #
 # This file also has the results of `data.keys()`, `values()` and `items()`; the last two unpack
-# values for a loop. `FORM_...` says how each of our types holds its elements
-# (_keyspace_digest.pxi).
+# values for a loop.
 
 include "packed_cost.pxi"
 

@@ -1,7 +1,6 @@
 # Keeps raw texts out of a program's sight. Included by _keyspace.pyx.
 #
-# A raw text is a long binary string that we leave undecoded to save memory (_raw_text.pyx).
-# Built-in commands can work with one, but a program expects a str.
+# Built-in commands can work with a raw text (_raw_text.pyx), but a program expects a str.
 #
 # In the data, raw texts are only the values of a hash or the elements of a list, never anything
 # deeper. A key's own string is packed instead, and a stream stores all of its words as bytes.

@@ -1,6 +1,6 @@
 # Keeps a handler inside one hash slot, in a sharded cluster. Included by _keyspace.pyx.
 #
-# As in Redis Cluster, each key belongs to a slot, and each slot to one Raft *group*. A command is
+# As in Redis Cluster, each key belongs to a slot, and each slot to one Raft group. A command is
 # routed by its declared keys, but its handler could then use any key of `node.data`.
 #
 # We refuse every key of another slot, even if this group has that slot too. Otherwise the handler

@@ -1,10 +1,12 @@
 # Which values can be stored, and how to copy them. Included by _keyspace.pyx.
 #
-# A value must survive a snapshot unchanged, or a node would have different data after a restart. So
-# types are compared exactly: an instance of a subclass would lose its class.
+# A value is *storable* if it survives a snapshot unchanged. Any other would leave a node with
+# different data after a restart. So types are compared exactly: an instance of a subclass would
+# lose its class.
 #
-# Tagged scalars and members of enums are allowed only from certain levels on. So `category` calls
-# them UNSTORABLE, and callers that accept them test for them next.
+# Tagged scalars, such as Decimals and dates (_scalars.pyx), and members of enums are allowed only
+# from certain levels on. So `category` calls them UNSTORABLE, and callers that accept them test for
+# them next.
 
 cdef extern from "Python.h":
     PyTypeObject PyUnicode_Type, PyLong_Type, PyFloat_Type, PyBytes_Type

@@ -8,9 +8,6 @@
 #           ├───────► READ_HANDLER
 #           └───────► MACHINE_WRITE
 #
-# A plain handler is a function that the program has registered as a command. A machine is a class
-# with replicated fields: one node runs its write, and all store the result.
-#
 # Each arrow is an `enter`, which the caller undoes with `leave` in a `finally` block. The caller
 # holds the data lock. The state holds only for the thread that has entered it, since others may
 # read the data while a handler releases the GIL.
@@ -58,9 +55,8 @@ RULES[<int> MACHINE_WRITE] = Rules(
 cdef class KeyTracker:
     """Guards the `Keyspace` and the `Deadlines` of one database.
 
-    They call `use_key` before they look at a key, and `check_change` before they change one.
-    If `is_recording`, they report it with `note_write` afterwards. `note_clear` and
-    `note_exchange` come before their change.
+    `Keyspace` lists the calls that they make. Unlike `note_write`, `note_clear` and `note_exchange`
+    come before their change.
     """
 
     cdef Runner runner

@@ -1,7 +1,6 @@
 # Validates what a program's write handlers store. Included by _keyspace.pyx.
 #
-# A value must survive a snapshot unchanged, or a node would have different data after a restart. So
-# a list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
+# A list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
 # Assignments are checked as they happen. In-place changes are checked when the handler ends.
 #
 # A handler that changes one record of a million must not pay for all. So there are three checks:
@@ -16,7 +15,8 @@
 # restores old values.
 #
 # A key is *placed* if the handler has assigned a container to it. The variable `held` is always a
-# container's contents (`contents_of`), and has nothing to do with the lists that a handler holds.
+# container's contents (`contents_of`). It has nothing to do with the short Redis lists that a
+# handler gets as a `list`, and *holds* until it returns.
 #
 # Two sizes limit the quick check of a fetched container. Up to `visited_entries_max` (8) entries,
 # it descends into all of them. Up to `saved_entries_max` (64), it still tests the type of each, and
