@@ -1,6 +1,6 @@
 """The plain fields of a Raft node, and the messages that it composes from them.
 
-Leases and reads are parts of `State` that need to see these fields, so they are in a base class.
+Leases and reads are parts of `RaftState` that need these fields, so those are in a base class.
 """
 
 from __future__ import annotations

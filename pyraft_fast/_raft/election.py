@@ -8,6 +8,23 @@ A node that hears from a leader, or may have heard from one just before a restar
 kinds of request (4.2.3; see `leases`). The exceptions are requests from that leader or from its
 chosen successor. A request with an old term is answered with the current one, which the sender
 might otherwise never learn.
+
+Suppose the power fails between a vote and its sync (3.8). A and C both campaign for term 5, each
+with its own vote, so B decides:
+
+                                 B's memory     B's disk     B sends
+    A's request arrives          5, vote A      4            nothing yet
+    the power fails                             4
+    B restarts                   4              4            no vote for 300 ms (see `leases`)
+    C's request arrives late     5, vote C      4            nothing yet
+    the write is synced          5, vote C      5, vote C    its vote, and C leads term 5
+
+B has voted twice, but nobody ever saw the first vote. Had B replied before the sync, A and C would
+both lead term 5. Had the power failed just after the sync, B would remember A and refuse C.
+
+A candidate's vote for itself needs the same care, so its requests wait for the disk too. A sole
+voter sends no requests. It leads at once, but sends no entry or heartbeat until its term is on disk
+(`is_term_durable`).
 """
 
 from __future__ import annotations
@@ -30,6 +47,7 @@ def tick(raft: RaftState) -> None:
     """Advance the election timer of a node that is not the leader."""
     raft.election_elapsed += 1
     raft.reads.expire(raft, raft.ticks - raft.config.election_ticks_max)
+
     if _is_alone(raft):
         campaign(raft, is_transfer=False)  # nobody else to wait for
     elif raft.election_elapsed >= raft.election_timeout and raft.ticks >= raft.lease.vote_hold:
@@ -98,11 +116,14 @@ def start_prevote(raft: RaftState) -> None:
     raft.set_leader("")
     if raft.is_follower:
         raft.move(Role.PRE_CANDIDATE)
+
     raft.restart_election_timer()
     raft.votes = {raft.nid: True}
     if _count_votes(raft) == _WON:
         campaign(raft, is_transfer=False)
         return
+
+    # This promises nothing, so it need not wait for the disk.
     raft.send_now += _vote_requests(raft, MessageKind.PREVOTE, raft.term + 1, False, 0)
 
 
@@ -114,13 +135,16 @@ def campaign(raft: RaftState, is_transfer: bool, given_up: int = 0) -> None:
     """
     raft.move(Role.CANDIDATE)
     raft.set_leader("")
+    # After a restart some terms are left out; `rollback_detector.term_skip` says why.
     raft.set_vote(raft.term + 1 + raft.term_skip, raft.nid)
     raft.restart_election_timer()
+
     raft.votes = {raft.nid: True}
     if _count_votes(raft) == _WON:
         _become_leader(raft)
         raft.is_term_durable = False  # no reply proves that our own vote is on disk
         return
+
     raft.send_after_sync += _vote_requests(raft, MessageKind.VOTE, raft.term, is_transfer, given_up)
 
 
@@ -152,12 +176,16 @@ def _become_leader(raft: RaftState) -> None:
     raft.votes = {}
     raft.heartbeat_elapsed = 0
     raft.transferee = ""
+
     raft.lease.begin()
     raft.lender.begin(raft)
     raft.is_term_durable = True
     raft.reads.number = 0
     raft.progress = {}
     replication.update_peers(raft)
+
+    # Until this entry is committed, the leader's commit index may be behind its predecessor's.
+    # So reads, leases, transfers and membership changes all wait for `term_start`.
     index = raft.log.last + 1
     raft.term_start = index
     raft.log.append(
@@ -183,9 +211,12 @@ def on_prevote(raft: RaftState, message: Message) -> None:
 
 def on_vote(raft: RaftState, message: Message) -> None:
     """Give this term's vote to the first candidate whose log is up to date."""
+    # A repeated request gets the vote again. The lease is checked here too, because a node may
+    # have learned of this term from another message while its promise still runs.
     is_free = raft.vote == message.sender or (
         not raft.vote and not raft.leader and not raft.lease.forbids_vote(raft, message)
     )
+
     if is_free and _may_vote(raft) and _is_up_to_date(raft, message):
         if raft.role is Role.PRE_CANDIDATE:
             raft.become_follower(raft.term, "")
@@ -241,14 +272,20 @@ def on_timeout_now(raft: RaftState, message: Message) -> None:
 def accepts_newer_term(raft: RaftState, message: Message) -> bool:
     """Adopt a message's newer term if appropriate. Returns whether to process the message."""
     kind = message.kind
+
+    # A pre-vote, and a reply that grants one, name a term that has not begun. Adopting it would
+    # cause the very disruption that PreVote is there to prevent.
     if kind == MessageKind.PREVOTE:
         return not raft.lease.forbids_vote(raft, message)
     if kind == MessageKind.PREVOTE_REPLY and message.flag:
         return raft.role is Role.PRE_CANDIDATE and message.term == raft.term + 1
+
+    # A forbidden request must not even raise our term, since that would depose a working leader.
     if kind == MessageKind.VOTE:
         if raft.lease.forbids_vote(raft, message):
             return False
         raft.lease.release(raft, message)
+
     is_from_leader = kind in (MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.TIMEOUT_NOW)
     raft.become_follower(message.term, message.sender if is_from_leader else "")
     return True

@@ -31,19 +31,26 @@ def on_append(raft: RaftState, message: Message) -> None:
     follow_leader(raft, message)
     log = raft.log
     previous = message.index
+
+    # If the message starts among committed entries, which may be compacted here, tell the leader
+    # to continue after them.
     if previous < log.commit:
         commit_check.compare(raft, message)
         _accept_append(raft, message.sender, message.incarnation, log.commit)
         return
+
     if previous > log.last or log.term(previous) != message.log_term:
         if previous == log.commit:
             commit_check.compare(raft, message)
         _reject_append(raft, message)
         return
+
     entries = message.entries
     last = previous + len(entries)
     if entries:
         _merge_entries(raft, message)
+
+    # The logs are known to agree only up to `last`. What follows may be a deposed leader's.
     commit = min(message.commit, last)
     if commit > log.commit:
         raft.commit_to(commit)
@@ -54,6 +61,9 @@ def _merge_entries(raft: RaftState, message: Message) -> None:
     log = raft.log
     entries = message.entries
     membership = log.membership
+
+    # Truncate only at a real conflict. If a late message brings 5 and 6 when we have 5 to 9,
+    # cutting after 6 would drop three entries that the leader may have counted for a commit.
     skip = 0
     if message.index < log.last:
         for entry in entries:
@@ -63,8 +73,10 @@ def _merge_entries(raft: RaftState, message: Message) -> None:
                 log.truncate(entry.index - 1)
                 break
             skip += 1
+
     for entry in entries[skip:] if skip else entries:
         log.append(entry)
+
     entry = entries[-1]
     raft.clock_ms = max(raft.clock_ms, entry.time_ms)
     if log.membership is not membership:  # the index may be the same, so compare objects
@@ -76,6 +88,7 @@ def _accept_append(raft: RaftState, nid: str, incarnation: int, index: int) -> N
     reply.flag = True
     reply.index = index
     reply.hint = raft.has_waiters or raft.borrower.is_holding(raft)
+    # Even a reply that adds no entry waits, since an earlier write up to `index` may be pending.
     raft.send_after_sync.append(reply)
 
 
@@ -92,12 +105,14 @@ def on_heartbeat(raft: RaftState, message: Message) -> None:
     """Renew the promise to the leader, advance the commit index, and reply if asked to."""
     follow_leader(raft, message)
     raft.lease.promise(raft.term, message.index)
+
     commit = min(message.commit, raft.log.last)
     if commit > raft.log.commit:
         raft.commit_to(commit)
     if message.log_term > raft.delegated:
         raft.delegated = message.log_term
         commit_delegated(raft)
+
     if message.flag:
         reply = compose(raft, HEARTBEAT_REPLY, message.sender, message.incarnation)
         reply.index = raft.log.last
@@ -150,11 +165,14 @@ def install_snapshot(raft: RaftState, message: Message) -> None:
     log = raft.log
     index = message.index
     membership = message.membership
+
     if not raft.is_leader and index > log.commit:
         check(membership is not None, "a snapshot holds the membership", message)
         raft.clock_ms = max(raft.clock_ms, message.clock_ms)
         if message.log_term > raft.term or not raft.is_follower:
             raft.become_follower(max(raft.term, message.log_term), "")
+
+        # If the log reaches the snapshot, keep it: we may have acknowledged the entries after it.
         if log.term(index) == message.log_term:
             raft.commit_to(index)  # we have the entries, and the snapshot proves them committed
         elif membership is not None:
@@ -162,6 +180,7 @@ def install_snapshot(raft: RaftState, message: Message) -> None:
             raft.set_snapshot(SnapshotState(index, message.log_term, membership))
             raft.adopt_membership()
             removal.notice_own_removal(raft)
+
     if raft.leader and raft.leader != raft.nid:
         _accept_append(raft, raft.leader, raft.known.get(raft.leader, 0), log.commit)
 

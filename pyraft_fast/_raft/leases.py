@@ -29,6 +29,17 @@ Six rules keep this true:
   such a heartbeat ignores earlier transfers. The lease is valid again when a majority has answered
   heartbeats sent after the abort.
 
+Here is the last rule at work. A leads term 3 and tries to hand over to B, whose process is paused:
+
+      0 ms   A sends B a TIMEOUT_NOW with the count 0. Its lease is void.
+    600 ms   A aborts the transfer, which makes the count 1.
+    650 ms   C answers a heartbeat with the count 1. A has a lease again, until 866 ms.
+    700 ms   B wakes up and obeys. It asks for votes in term 4, and names the count 0.
+             C has seen the count 1 for term 3, so it ignores the request.
+
+Without the count, C would vote, as it does in any transfer. B could then commit a write at 710 ms,
+while A, if it is cut off from both, would serve the old value until 866 ms.
+
 A sole voter needs no promise: no other node can lead until this one has made it a voter. Its lease
 holds whatever the clocks do, so it serves linearizable reads too. It ends soon after the next tick
 is due, only because the cluster time that comes with it must stay fresh.
@@ -89,6 +100,9 @@ class LeaderLease:
             return 0  # a follower may have committed more
         if not raft.voting_peers:
             return self.ticked_ms + raft.config.tick_ms + TICK_LATE_MS
+
+        # The lease lasts while a majority's promises do, which is the same count as for a commit.
+        # With promises that end at 900 and 700, and the leader's own at 950, it ends at 900.
         ends = raft.tally
         for peer in raft.voting_peers:
             ends.append(self._promise_end_ms(peer))
@@ -139,11 +153,13 @@ class LeaderLease:
         """Whether a promise keeps this node from granting this PREVOTE or VOTE."""
         if raft.ticks < self.vote_hold:
             return True
+
         if not raft.is_leader:
             if raft.ticks - self.contact_tick >= raft.config.election_ticks_min:
                 return False
             if _is_own_leader(raft, message):
                 return False
+
         # In a transfer, the leader that chose the candidate led the previous term.
         return not message.flag or self._is_aborted(message.term - 1, message.context)
 

@@ -89,15 +89,18 @@ class Lender:
         length_ms = until_ms - raft.steady_ms - 1  # the clock is rounded down
         if _must_recall(raft):
             return
+
         horizon_ms = raft.clock_ms + length_ms * 5 // 4 + 2 * raft.config.tick_ms
         for nid, request in requests.items():
             peer = raft.progress.get(nid)
             if peer is None or not self._is_eligible(raft, peer):
                 continue
+
             usable_ms = _held_ms(length_ms) - peer.round_trip_ms
             peer.lacks_loan = usable_ms < raft.config.heartbeat_ticks * raft.config.tick_ms
             if usable_ms <= 0:
                 continue  # it would be over when it arrives, and only hold up writes
+
             peer.next_loan_tick = raft.ticks + (raft.config.heartbeat_ticks + 1) // 2
             self.loans.append(Loan(peer, request.borrower_id, until_ms, horizon_ms))
             loan = compose(raft, MessageKind.LOAN, nid, peer.incarnation)

@@ -69,6 +69,7 @@ class EntryLog:
         snapshot_index, snapshot_term = snapshot
         check(first >= 1 and last >= first - 1, "a log is a range", first, last)
         check(first - 1 <= snapshot_index <= last, "log joins snapshot", first, snapshot, last)
+
         self._storage = storage
         self._bytes_max = bytes_max
         self.first = first
@@ -80,14 +81,18 @@ class EntryLog:
             self.base_term = last_term
         else:
             self.base_term = snapshot_term if first - 1 == snapshot_index else UNKNOWN
+
         self._run_starts: list[int] = [last]  # the first known index of each term
         self._run_terms: list[int] = [last_term]
+
         self._window: list[Entry] = []
         self._window_first = last + 1
         self._ends = Numbers()  # running total of bytes at each entry of the window
         self._dropped_bytes = 0  # that total just before the window
+
         self._handed = last  # the last index handed to the disk
         self._jobs: Queue[_Job] = Queue()
+
         self.configs: list[tuple[int, Membership]] = [
             (entry.index, Membership.decode(entry.payload))
             for entry in configs
@@ -156,6 +161,8 @@ class EntryLog:
             if self._run_terms[run] <= term:
                 return index
             index = self._run_starts[run] - 1
+
+        # The terms of older entries are only on disk. They never decrease, so we can bisect.
         low = max(floor, self.first - 1)
         if index <= low:
             return max(index, floor)
@@ -241,24 +248,31 @@ class EntryLog:
         check(self.commit <= last < self.last, "committed entries stay", last, self.commit)
         term = self.term(last)
         check(term != UNKNOWN, "the log ends with a known term", last, self.first)
+
         keep = max(last + 1 - self._window_first, 0)
         del self._window[keep:]
         self._ends.keep(keep)
         if not keep:
             self._window_first = last + 1
             self._dropped_bytes = 0
+
         while self._run_starts and self._run_starts[-1] > last:
             self._run_starts.pop()
             self._run_terms.pop()
         if not self._run_starts:
             self._run_starts.append(last)
             self._run_terms.append(term)
+
         self.last = last
         self.last_term = term
+
+        # Writes of the dropped entries may be pending. If we cut after 7 and append a new 8, the
+        # end of the old write of 8 must not make the new entry count as being on disk.
         self.stable = min(self.stable, last)
         self._handed = min(self._handed, last)
         for job in self._jobs:
             job.proves = min(job.proves, last)
+
         while len(self.configs) > 1 and self.configs[-1][0] > last:
             self.configs.pop()
         self._use_newest_config()
@@ -271,10 +285,12 @@ class EntryLog:
         self.last_term = self.base_term = term
         self._run_starts[:] = [index]
         self._run_terms[:] = [term]
+
         del self._window[:]
         self._ends.keep(0)
         self._window_first = index + 1
         self._dropped_bytes = 0
+
         for job in self._jobs:
             job.proves = 0
         self.configs[:] = [(index, membership)]
@@ -346,6 +362,7 @@ class EntryLog:
                     continue
                 self.stable = stable
                 break
+
         if self._bytes_from(0) > self._bytes_max or self._ends.size > thresholds.cached_entries_max:
             self._trim()
         return self.stable > before

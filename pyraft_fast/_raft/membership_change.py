@@ -2,7 +2,17 @@
 
 A change takes effect on a node as soon as it is appended there. The next change must wait until it
 is committed. The first change of a term must also wait until an entry of that term is committed
-(the 2015 correction to thesis section 4.1).
+(the 2015 correction to thesis section 4.1). Without that rule, two leaders could each change the
+same membership by one voter, and end up two apart. Here the voters are 1 to 4, and 5 is a learner:
+
+    term   leader   elected by   what it does                   voters in its log
+    1      1                     promotes 5, and tells only 5   1 2 3 4 5
+    2      2        2 3 4        removes 1, and tells only 3      2 3 4
+    3      1        1 4 5        overwrites the log of term 2   1 2 3 4 5
+
+Nodes 2 and 3 are two of three, so they commit the removal. Nodes 1, 4 and 5 are three of five, and
+none of them has heard of it, so a committed entry is lost. With the rule, node 2 must first commit
+its no-op on three of the old four. Node 4 then has an entry of term 2, and refuses to vote for 1.
 
 New nodes start as learners, and are promoted once a catch-up round takes less than an election
 timeout (4.2.1). A leader that removes itself keeps leading until the change is committed, and then
@@ -26,14 +36,20 @@ def propose(raft: RaftState, op: str, nid: str, addr: str, incarnation: int) -> 
         raise TryAgain("this node is not the leader; nothing was changed")
     if raft.transferee:
         raise TryAgain("the leadership is being transferred; nothing was changed")
+
     old = raft.log.membership
     new = _changed(old, op, nid, addr, incarnation)
     if new == old:
         return raft.log.config_index
+
+    # These two checks keep all memberships that are in use within one voter of each other.
     if raft.log.commit < raft.term_start:
         raise TryAgain("the leader has not committed anything in its term yet")
     if raft.log.config_index > raft.log.commit:
         raise TryAgain("another membership change is under way; nothing was changed")
+
+    # A change is in force at once. If its majority does not answer, nothing can be committed any
+    # more, not even a change that would undo it.
     if new.voters != old.voters:
         _check_majority_stays(raft, op, nid, old, new)
     return _append(raft, new)
@@ -47,10 +63,12 @@ def _changed(old: Membership, op: str, nid: str, addr: str, incarnation: int) ->
         return _rejoined(old, member, nid, addr, incarnation)
     if op == "observe":
         return _observed(old, member, nid, addr, incarnation)
+
     if member is None:
         raise MembershipError(f"no member is called {nid}")
     if incarnation not in (0, member.incarnation):
         raise MembershipError(f"member {nid} is not the node that the request names")
+
     if op == "remove":
         return old.with_removed(nid)
     if op == "promote":
@@ -99,6 +117,7 @@ def _check_majority_stays(
         peer = raft.progress[nid]
         if peer.state != REPLICATE or peer.next <= raft.log.commit:  # some may be on their way
             raise TryAgain(f"node {nid} has not caught up yet; nothing was changed")
+
     answering = {member.nid for member in new.voters if _is_alive(raft, member)}
     alive, stuck = len(answering), answering & raft.disks.stuck
     if alive <= len(new.voters) // 2:
@@ -108,10 +127,13 @@ def _check_majority_stays(
             f"after this change only {alive} of {len(new.voters)} voters would answer; "
             "bring back or remove a dead one first"
         )
+
+    # A peer counts as alive for a while after an election or a broken link, without any proof.
     peers = [raft.progress[member.nid] for member in new.voters if member.nid in raft.progress]
     unsure = [peer.nid for peer in peers if transfer.is_alive(raft, peer) and not peer.is_answering]
     if alive - len(unsure) <= len(new.voters) // 2:
         raise TryAgain(f"node {unsure[0]} has not answered yet; nothing was changed")
+
     # A new leader has not watched the disks yet, but sees who lacks the first entry of its term.
     on_disk = {raft.nid: raft.log.stable} | {peer.nid: peer.match for peer in peers}
     stuck |= {nid for nid in answering if on_disk[nid] < raft.term_start}
@@ -163,6 +185,8 @@ def _has_caught_up(raft: RaftState, peer: Progress) -> bool:
         return False
     if peer.contact_tick <= peer.round_tick:
         return False
+
+    # This round is over. If it was too slow, the next one covers what was appended meanwhile.
     took = raft.ticks - peer.round_tick
     peer.round_end = raft.log.last
     peer.round_tick = raft.ticks

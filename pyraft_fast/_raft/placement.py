@@ -57,11 +57,13 @@ class Placement:
         own = NOBODY if is_unfit else raft.config.priority
         is_held = raft.ticks < self._held_until_tick and not is_unfit
         peer = None if is_held else _preferred(raft, own)
+
         priority = NOBODY if peer is None else raft.settings_of(peer.nid).priority
         if priority != self._priority:
             self._priority, self._since_tick, self._due = priority, raft.ticks, raft.log.last
         if peer is None:
             return
+
         if raft.ticks - self._attempt_tick > CALM_TICKS:
             self._wait_ticks = WAIT_TICKS
         waited = raft.fitness[peer.nid].tick - self._since_tick  # a node that hangs stops this

@@ -1,11 +1,7 @@
 """The Raft core of one node: messages, ticks and proposals go in, and work comes out.
 
-This is Raft as in Ongaro's thesis ("Consensus: Bridging Theory and Practice", 2014), with PreVote
-(9.6), leadership transfer (3.10), single-node membership changes with learners (4.1, 4.2), and
-ReadIndex and lease reads (6.4). It decides who leads and what is committed.
-
-The core does no I/O. Time is counted in ticks, the random generator is passed in, and `take()`
-returns everything that needs doing. `dispatch` maps role and message kind to a rule.
+`Raft` hands each input to a rule in a neighbouring module, and `take()` collects what the rules
+want done. `dispatch` says which rule handles a message in each role.
 
 These invariants are checked here and at every boundary. A violation raises, and the process must
 stop:
@@ -14,10 +10,6 @@ stop:
 - A vote never changes within a term.
 - A committed entry is never truncated.
 - Roles change only as listed in LEGAL.
-
-The caller writes the snapshot, state and entries of each `Work` in the order in which it took them.
-Only when those are synced does it send `send_after_sync`, and report the last entry to `persisted`.
-An *incarnation* is a random number that tells a node from an earlier member with the same id.
 """
 
 from __future__ import annotations
@@ -86,15 +78,19 @@ class Raft(RaftState):
             elif now_ms < self.clock_ms:  # run at half speed until the local clock catches up
                 self.clock_ms += self.config.tick_ms // 2
             self.lease.ticked_ms = self.steady_ms
+
             replication.tick(self)
             if self.transferee:
                 transfer.tick(self)
+
+            # Once per heartbeat, unless this tick has made the leader step down.
             if self.is_leader and not self.heartbeat_elapsed:
                 on_disk = {peer.nid: peer.match for peer in self.peers}
                 on_disk[self.nid] = self.log.stable
                 self.disks.check(self.term, on_disk, self.log.last, self.ticks)
                 membership_change.tick(self)
                 self._placement.on_heartbeat_due(self)
+
             if self.lender.loans:
                 replication.expire_loans(self)
         elif not self.is_removed:
@@ -134,13 +130,16 @@ class Raft(RaftState):
         if kind is SNAPSHOT_STORED:
             follower.install_snapshot(self, message)
             return
+
         if message.to_incarnation not in (0, self.incarnation):
             return  # meant for another incarnation of this node
         known = self.known.get(message.sender, -1)
         if known != message.incarnation and not self._admits(message):
             return
+
         if message.clock_ms > self.clock_ms:
             self.clock_ms = message.clock_ms
+
         number = kind  # a C integer when compiled, which indexes the table faster than an enum
         if kind is REMOVED:
             removal.on_removed(self, message)
@@ -155,7 +154,7 @@ class Raft(RaftState):
         """Whether to process this message from a node outside the current membership.
 
         Requests are accepted, because the sender may be in a newer membership (thesis section
-        4.2.3). Replies are not, because they could be mistaken for those of a member with the same
+        4.1). Replies are not, because they could be mistaken for those of a member with the same
         name; the exception is a member that is on its way out. A node whose removal is committed is
         told so and ignored.
         """
@@ -189,12 +188,14 @@ class Raft(RaftState):
             self._is_full = True
             self._is_reported = False
             return False
+
         if now_ms > self.clock_ms:
             self.clock_ms = now_ms
         index = log.last + 1
         time_ms = self.clock_ms
         record = seal(kind, index, self.term, time_ms, incarnation, start, batch, count, payload)
         log.append(entry_of(record))
+
         if incarnation != self.incarnation:
             replication.expect(self, incarnation, index)
         return True
@@ -277,19 +278,23 @@ class Raft(RaftState):
 
     def take(self) -> RaftWork:
         """Return the work accumulated since the last call. See `work` for the driver's duties."""
+        # Appends are composed only now, so that all proposals of a turn can share a message.
         if self.is_leader:
             replication.replicate(self)
         elif self.reads.waiting or self.reads.by_lease:
             self.reads.ask_leader(self)
+
         log = self.log
         work = no_work(log.commit)
         entries = log.hand_out()
+        # A new commit index alone is not worth a write. It is saved along with the next one.
         if entries or not self._is_saved or self._snapshot is not None:
             work.state = hard_state(self.term, self.vote, log.commit)
             work.entries = entries
             work.snapshot = self._snapshot
             self._snapshot = None
             self._is_saved = True
+
         if self.send_now:
             work.send_now = self.send_now
             self.send_now = []
@@ -299,6 +304,7 @@ class Raft(RaftState):
         if self.wants_snapshot:
             work.wants_snapshot = self.wants_snapshot
             self.wants_snapshot = []
+
         reads = self.reads
         if reads.postponed:
             reads.resume(self)
@@ -308,6 +314,7 @@ class Raft(RaftState):
         if reads.failed:
             work.failed_reads = reads.failed
             reads.failed = []
+
         if not self._is_reported:
             self._add_changes(work)
         return work
@@ -332,7 +339,7 @@ class Raft(RaftState):
             return Role.JOINING
         return Role.FOLLOWER if me.is_voter else Role.LEARNER
 
-    # Overrides of State
+    # Overrides of RaftState
 
     def move(self, role: Role) -> None:
         RaftState.move(self, role)

@@ -152,14 +152,17 @@ class Reads:
         """The current lease or loan, which allows reads at the commit index until it expires."""
         if not raft.is_leader:
             return self._borrowed(raft)
+
         until_ms = self._lease.until_ms(raft)
         commit = raft.log.commit
         newest = raft.log.entry(commit) if until_ms else None
         if newest is None:
             return NO_LEASE
+
         clock_ms = max(self.clock_ms, newest.time_ms, self._lease.clock_ms(raft))
         if clock_ms < self._unconfirmed_ms:
             return NO_LEASE  # it could show a key that a follower's read has seen expire
+
         clock_ms = self._cap(raft, clock_ms)
         self.clock_ms = max(self.clock_ms, clock_ms)
         return _published(commit, clock_ms, until_ms, not raft.voting_peers, 0)
@@ -173,6 +176,7 @@ class Reads:
         """
         if len(raft.voting_peers) > 2 or not raft.is_voter or raft.log.commit < raft.term_start:
             return
+
         asks, self.waiting, self.has_requests = self.waiting, [], False
         for nid, incarnation, context in asks:
             peer = raft.progress.get(nid)
@@ -180,6 +184,7 @@ class Reads:
             if peer is None or not peer.is_voter or peer.incarnation != incarnation or not can_wait:
                 self.waiting.append((nid, incarnation, context))
                 continue
+
             clock_ms = self._unconfirmed_ms = self._cap(raft, raft.clock_ms)
             done = _round(self.number, _read_index(raft), clock_ms, [])
             self._answer(raft, nid, incarnation, context, done)
@@ -188,10 +193,14 @@ class Reads:
         """Start a round for the waiting reads. Returns whether peers must confirm it."""
         if raft.log.commit < raft.term_start or self.rounds.size >= ROUNDS_MAX:
             return False
+
+        # New reads never join a round in flight. Its answers may have been given before they began,
+        # and another leader may have committed a write in between.
         self.number += 1
         asks, self.waiting = self.waiting, []
         clock_ms = self._cap(raft, raft.clock_ms)
         self.rounds.append(_round(self.number, _read_index(raft), clock_ms, asks))
+
         if raft.voting_peers:
             return True
         self.confirm(raft)
@@ -201,12 +210,14 @@ class Reads:
         """Answer the rounds that a majority has confirmed."""
         if not self.rounds.size:
             return
+
         confirmed = raft.tally
         for peer in raft.voting_peers:
             confirmed.append(peer.read_round)
         if raft.is_voter:
             confirmed.append(self.number)
         upto = commit_index(confirmed)
+
         while self.rounds.size:
             oldest = self.rounds.at(0)
             if oldest.number > upto or oldest.commit > raft.log.commit:
@@ -319,11 +330,13 @@ class Reads:
         self.rounds.clear()
         self.waiting = [ask for ask in self.waiting if not ask[0]]
         self.by_lease = [ask for ask in self.by_lease if not ask[0]]
+
         for nid, incarnation, context in asks:
             if nid:
                 self._answer(raft, nid, incarnation, context, None)
             else:
                 self.failed.append(context)
+
         for bundle in self._bundles.values():
             self.failed += bundle.contexts
         self._bundles.clear()

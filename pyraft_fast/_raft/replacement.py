@@ -30,9 +30,11 @@ def due(raft: RaftState, silent_ticks: int) -> Member | None:
     membership = log.membership
     if log.config_index > log.commit or membership.bootstrap:
         return None  # a change is in progress, or the cluster is still forming
+
     # Only replies count here. A peer may still accept our bytes although it cannot answer.
     recent = raft.ticks - raft.config.election_ticks_max
     answering = sum(peer.answered_tick > recent for peer in raft.voting_peers) + raft.is_voter
+
     found: Member | None = None
     since = raft.ticks - silent_ticks
     for member in membership.members:

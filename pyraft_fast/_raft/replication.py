@@ -39,15 +39,18 @@ def update_peers(raft: RaftState) -> None:
         for member in certain.members
         if membership.get(member.nid) is None
     ]
+
     peers: dict[str, Progress] = {}
     for member in (*membership.members, *leaving):
         if member.nid == raft.nid:
             continue
         peer = raft.progress.get(member.nid)
+        # A node that is back with an empty disk must not inherit its predecessor's `match`.
         if peer is None or peer.incarnation != member.incarnation:
             peer = Progress(member.nid, member.incarnation, raft.log.last + 1, raft.ticks)
         peer.is_voter = member.is_voter
         peers[member.nid] = peer
+
     raft.progress, raft.peers = peers, list(peers.values())
     raft.voting_peers = [peer for peer in raft.peers if peer.is_voter]
     raft.reads.confirm(raft)  # a smaller majority may have answered already
@@ -58,6 +61,7 @@ def replicate(raft: RaftState) -> None:
     log = raft.log
     if not raft.is_term_durable:
         return  # after a restart, we could reuse this term for different entries
+
     reads = raft.reads
     if raft.lender.requests:
         reads.lend(raft)
@@ -69,6 +73,7 @@ def replicate(raft: RaftState) -> None:
         reads.answer_voters(raft)
     if reads.waiting and reads.begin_round(raft):
         _ask_majority(raft)
+
     commit = log.commit
     notifies_all = raft.sends_commit or raft.config.commit_at_once
     raft.sends_commit = False
@@ -77,8 +82,12 @@ def replicate(raft: RaftState) -> None:
         if state is REPLICATE:
             if peer.next <= log.last or peer.must_check:
                 _fill_window(raft, peer)
+
+            # Delegate if the peer's clients wait for uncommitted entries that are on our disk.
             if max(commit, peer.delegated) < min(peer.awaits, log.stable):
                 _delegate(raft, peer)
+
+            # Spend a message on the commit index only if it is news, and is due; see `expect`.
             known = peer.commit_sent if notifies_all else max(peer.commit_sent, peer.delegated)
             is_awaited = notifies_all or peer.has_waiters or known < peer.awaits
             if is_awaited and known < commit and known < peer.match:
@@ -124,10 +133,12 @@ def _delegate(raft: RaftState, peer: Progress) -> None:
     log = raft.log
     if len(raft.voting_peers) > 2 or not (raft.is_voter and peer.is_voter):
         return
+    # The follower cannot check the rules for older terms, open membership changes or loans.
     if log.commit < max(raft.term_start, log.config_index):
         return
     if raft.lender.loans or raft.ticks < raft.reads.lease_wanted_until_tick:
         return
+
     if raft.settings_of(peer.nid).commits_alone:
         raft.delegated = peer.delegated = log.stable
         send_heartbeat(raft, peer, False)
@@ -171,6 +182,8 @@ def _fill_window(raft: RaftState, peer: Progress) -> None:
     ):
         if not _send_append(raft, peer, config.append_bytes_max):
             return
+
+    # An empty append costs little, and is rejected if an earlier one was lost.
     if peer.must_check:
         peer.must_check = False
         _send_append(raft, peer, 0)
@@ -196,14 +209,19 @@ def _send_append(raft: RaftState, peer: Progress, bytes_max: int) -> bool:
         peer.move(SNAPSHOT)
         raft.wants_snapshot.append(peer.nid)
         return False
+
     last, size = previous, 0
     for entry in entries:
         if not size and entry.size > PROBE_BYTES_MAX and peer.state is PROBE:
             entries = ()  # hold back a large entry until we know where the logs match
             break
         last, size = entry.index, size + entry.size
+
+    # Move on without waiting for the reply (thesis section 10.2.2). A probe does not, because it
+    # is only a guess at where the logs agree.
     if entries and peer.state is REPLICATE:
         peer.sent(last, size)
+
     peer.commit_sent = min(log.commit, last)
     message = compose(raft, APPEND, peer.nid, peer.incarnation)
     message.index, message.log_term = previous, term
@@ -216,6 +234,9 @@ def _send_append(raft: RaftState, peer: Progress, bytes_max: int) -> bool:
 def send_heartbeat(raft: RaftState, peer: Progress, must_answer: bool) -> None:
     """Send the clocks, the read round, and a commit index that the peer is known to hold.
 
+    A heartbeat does not compare the logs. If the peer matches up to 7 and has a deposed leader's
+    entry at 8, a commit index of 9 would make it apply that entry. So it is sent 7.
+
     A peer that is being probed gets 0. In the weaker sync modes it may have lost entries that it
     accepted, and have older ones in their place.
     """
@@ -223,6 +244,7 @@ def send_heartbeat(raft: RaftState, peer: Progress, must_answer: bool) -> None:
     peer.commit_sent = commit
     if must_answer:
         peer.asked_round = raft.reads.number
+
     message = compose(raft, HEARTBEAT, peer.nid, peer.incarnation)
     message.index = raft.lease.given_up
     message.log_term = peer.delegated
@@ -238,16 +260,19 @@ def tick(raft: RaftState) -> None:
     raft.sends_commit = True
     raft.heartbeat_elapsed += 1
     if raft.heartbeat_elapsed < raft.config.heartbeat_ticks:
+        # If a read round is still open, ask the voters that `_ask_majority` left out.
         for peer in raft.voting_peers:
             if raft.reads.rounds.size and peer.asked_round < raft.reads.number:
                 send_heartbeat(raft, peer, True)
         return
+
     raft.heartbeat_elapsed = 0
     if raft.ticks - _majority_contact_tick(raft) >= raft.config.election_ticks_max:
         raft.become_follower(raft.term, "")
         return
     if not raft.is_term_durable:
         return  # do not reveal a term until our own vote is on disk
+
     raft.lender.on_heartbeat_due(raft)
     for peer in raft.peers:
         send_heartbeat(raft, peer, True)
@@ -285,15 +310,19 @@ def on_append_reply(raft: RaftState, message: Message) -> None:
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
+
     peer.contact_tick = peer.answered_tick = raft.ticks
     peer.is_answering = True
     if not message.flag:
         _on_rejection(raft, peer, message)
         return
+
     peer.has_waiters = message.hint != 0
     index = message.index
     if index > raft.log.last:
         return  # committed there but lost here; that node will stop (see `commit_check`)
+
+    # Replies may be repeated or reordered, so an acknowledgement never lowers `match`.
     is_new = index > peer.match
     if is_new:
         peer.accepted(index)
@@ -301,9 +330,11 @@ def on_append_reply(raft: RaftState, message: Message) -> None:
         if not is_new:
             return
     elif index == peer.match and index >= raft.log.first - 1:
+        # We know where the logs agree, and still have the entries from there on.
         if peer.state == SNAPSHOT:
             peer.move(PROBE)
         peer.move(REPLICATE)
+
     if is_new and peer.is_voter:
         advance_commit(raft)
         if raft.transferee and raft.transferee == peer.nid:
@@ -345,10 +376,12 @@ def _on_rejection(raft: RaftState, peer: Progress, message: Message) -> None:
             return  # probably stale, too; if not, the probe will be rejected
     elif refused != peer.next - 1:
         return
+
     hint = min(message.hint, refused - 1)
     if refused <= peer.match:
         # The peer has lost entries that it acknowledged. Lowering `match` is always safe.
         peer.match = min(peer.match, hint)
+
     agreed = raft.log.find_agreement(hint, message.log_term, 0)
     peer.next = max(peer.match, min(refused - 1, agreed)) + 1
     peer.is_paused = False
@@ -383,8 +416,10 @@ def advance_commit(raft: RaftState) -> None:
     matches = raft.tally
     for peer in raft.voting_peers:
         matches.append(peer.match)
+    # The leader sends entries while it writes them (10.2.1), so only its synced ones count.
     if raft.is_voter:
         matches.append(raft.log.stable)
+
     index = raft.lender.limit_commit(raft, commit_index(matches))
     if index > raft.log.commit and index >= raft.term_start:
         raft.commit_to(index)
@@ -396,22 +431,30 @@ def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
+
     peer.contact_tick = peer.answered_tick = raft.ticks
     peer.is_answering = True
     peer.is_paused = False
+
     if peer.state is REPLICATE:
         # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the
         # peer's log has shrunk.
         is_stalled = peer.match < peer.next - 1 and peer.match == peer.stalled_at
         peer.must_check = peer.must_check or is_stalled or message.index < peer.match
     peer.stalled_at = peer.match
+
+    # `hint` echoes when we sent the heartbeat. Counting from the reply's arrival instead would let
+    # a slow network stretch the lease beyond the peer's promise.
     if peer.answered_ms < message.hint <= raft.steady_ms:
         peer.measure(raft.steady_ms - message.hint)
         peer.answered_ms = message.hint
         peer.lease_ms = raft.settings_of(peer.nid).lease_ms
         peer.clock_ms = message.clock_ms
+
     if message.asks_for_loan():
         raft.lender.requests[peer.nid] = message
+
+    # Only the echoed round is confirmed. A later one may have begun after the peer answered.
     if peer.is_voter and message.context > peer.read_round:
         peer.read_round = message.context
         raft.reads.confirm(raft)

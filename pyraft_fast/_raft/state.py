@@ -1,8 +1,7 @@
 """The state of one Raft node, and the transitions that all rules share.
 
-The rules are functions in the neighbouring modules, one subject per module. `Raft` builds on them:
-it routes each input to the right rule and collects the resulting work. Two transitions here have to
-trigger rules in turn, so they call hooks that `Raft` overrides.
+The rules import this module, so it cannot import them. Two transitions have to trigger rules all
+the same, and do so through hooks that `Raft` overrides.
 """
 
 from __future__ import annotations
@@ -50,13 +49,16 @@ class RaftState(BaseState):
     ) -> None:
         check(1 <= config.heartbeat_ticks < config.election_ticks_min, "heartbeat ticks", config)
         check(config.election_ticks_min < config.election_ticks_max, "election ticks", config)
+
         self.rng = rng
         log.set_base_membership(membership)
         log.commit = max(log.commit, min(hard.commit, log.last))
+
         # The node may have stored a snapshot from a newer term, and crashed before saving the term.
         is_behind = log.last_term > hard.term
         BaseState.__init__(self, config, log, log.last_term if is_behind else hard.term, clock_ms)
         self.vote = "" if is_behind else hard.vote
+
         self.lease = LeaderLease(config)
         self.election_elapsed = 0
         self.election_timeout = 0
@@ -64,16 +66,20 @@ class RaftState(BaseState):
         self.votes: dict[str, bool] = {}
         self.term_skip = 0  # terms that an election leaves out until this node has known a leader
         self.is_term_durable = False
+
         self.has_waiters = False  # this node wants to hear of each commit at once
         self.sends_commit = False  # set by a tick: send the commit index to all peers
         self.transfer_elapsed = 0
         self.ready: dict[str, bool] = {}  # whether peers can serve clients, if they have said so
         self.fitness: dict[str, Fitness] = {}  # of this node too
         self.disks = DiskProgress()
+
+        # A random start keeps this run from accepting an answer that was meant for an earlier one.
         first_id = rng.getrandbits(62)
         self.lender = Lender()
         self.borrower = Borrower(first_id + 1)
         self.reads = Reads(self.lease, self.lender, self.borrower, first_id)
+
         self.send_after_sync: list[Message] = []
         self.wants_snapshot: list[str] = []
         self._snapshot: SnapshotState | None = None
@@ -144,8 +150,10 @@ class RaftState(BaseState):
     def become_follower(self, term: int, leader: str) -> None:
         """Follow `leader` ("" for nobody yet) in `term`."""
         was_waiting = self.is_follower and not self.leader
+        # Within a term the vote stays, or a leader that steps down could elect a second one.
         if term != self.term:
             self.set_vote(term, "")
+
         if self.is_leader:
             if self.lender.loans:  # they rest on this node's vote too
                 self.lease.hold_vote(self)
@@ -156,6 +164,7 @@ class RaftState(BaseState):
             self.peers, self.voting_peers = [], []
             self.wants_snapshot = []
             self._is_full = False
+
         if not self.is_follower:
             self.move(Role.FOLLOWER)
         self.set_leader(leader)
@@ -176,8 +185,10 @@ class RaftState(BaseState):
         log = self.log
         if not log.commit <= index <= log.last:
             raise broken("commit goes forward", log.commit, index, log.last)
+
         is_open = log.commit < log.config_index
         log.commit = index
+
         if self._is_full and _is_half_empty(log, self.config.uncommitted_bytes_max):
             self._is_full = False
             self._is_reported = False

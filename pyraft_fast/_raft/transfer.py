@@ -30,6 +30,7 @@ def start(raft: RaftState, nid: str) -> None:
         raise TryAgain(f"the leadership is being transferred to {raft.transferee} already")
     if raft.log.commit < raft.term_start:
         raise TryAgain("the leader has not committed anything in its term yet")
+
     peer = _chosen(raft, nid)
     raft.transferee = peer.nid
     raft.transfer_elapsed = 0
@@ -93,6 +94,7 @@ def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | Non
         alive = [peer for peer in alive if (peer.match, peer.next) == longest]
     if not alive:
         return None
+
     highest = max(_rank(raft, peer) for peer in alive)
     candidates = [peer for peer in alive if _rank(raft, peer) == highest]
     near_ms = min(peer.round_trip_ms for peer in candidates) + SAME_DISTANCE_MS
