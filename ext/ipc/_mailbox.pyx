@@ -6,6 +6,18 @@ keeps absorbing new commands, so the consumer gets everything at once and no com
 next batch. A consumer that finds the mailbox empty is woken when it fills. Beside the batch there
 is room for one request for a read index.
 
+    producer              mailbox                    consumer
+                          EMPTY                      finds nothing, and asks to be woken
+    put batch 7: a        FULL    7: a               is woken, but is not running yet
+    add b, c              FULL    7: a b c
+                          EMPTY                      takes batch 7, with three commands
+    add d: NOT_ADDED      EMPTY
+    put batch 8: d        FULL    8: d               needs no wake-up, since it has not asked
+
+So batches grow with the load, and no timer holds back a lone command. The consumer must call `take`
+until it gets None, because only that asks for the next wake-up. mailbox_atomics.h has the states
+that keep the two sides from using the bytes at the same time.
+
 The mailbox manages ownership and wake-ups. It treats the bytes as opaque and never blocks. Shared
 values are read once and checked, so a faulty process causes an InvariantError rather than a wild
 read. The kernel frees the memory when both processes have exited.
@@ -138,6 +150,8 @@ cdef class Mailbox:
         try:
             if mailbox_state(self._control) != SLOT_EMPTY or <uint64_t> view.len > self._size:
                 return _NOT_ADDED
+
+            # An empty mailbox belongs to the producer, so there is nothing to claim.
             self._control.start = start
             self._control.number = number
             self._count = self._length = 0
@@ -159,6 +173,9 @@ cdef class Mailbox:
                 return _NOT_ADDED
             if <uint64_t> view.len > self._size - self._length:
                 return _NOT_ADDED
+
+            # This races with `take`, and exactly one side wins. So the commands either reach the
+            # consumer with this batch, or stay with the caller.
             if not mailbox_claim(self._control, SLOT_ADDING):
                 return _NOT_ADDED
             return self._append(count, &view)
@@ -199,17 +216,22 @@ cdef class Mailbox:
         self._alive()
         cdef mailbox_control* control = self._control
         cdef uint64_t length, count
+
         if not mailbox_claim(control, SLOT_TAKING):
+            # Ask, and then try again. A batch that came just before we asked would wake nobody.
             mailbox_ask(control)
             if not mailbox_claim(control, SLOT_TAKING):
                 return None
+            # We have a batch after all, so withdraw the request.
             mailbox_take_asked(control)
+
         count = mailbox_load_once(&control.count)
         length = mailbox_load_once(&control.length)
         if length > self._size or count > BATCH_COMMANDS_MAX:
             raise InvariantError(
                 f"{count} commands of {length} bytes in a slot of {self._size} bytes"
             )
+
         self.start, self.number, self.count = control.start, control.number, count
         payload = PyBytes_FromStringAndSize(<char*> self._data, <Py_ssize_t> length)
         mailbox_leave(control, SLOT_EMPTY)

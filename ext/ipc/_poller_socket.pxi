@@ -107,6 +107,7 @@ cdef class SocketTransport:
         cdef char* space
         cdef Py_ssize_t count, room
         cdef int _attempt, code
+
         for _attempt in range(READS_MAX):
             if not self.is_reading:
                 break
@@ -120,6 +121,7 @@ cdef class SocketTransport:
                 count = recv(self.fd, view.buf, <size_t> room, 0)
                 code = errno
                 PyBuffer_Release(&view)
+
             if count > 0 and self.reader is not None:
                 self.reader.buffer_updated(count)
             elif count > 0:
@@ -130,6 +132,7 @@ cdef class SocketTransport:
                 self.pause_reading()
             else:
                 self.close()
+
             if count < room:
                 break
         return 0

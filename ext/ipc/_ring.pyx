@@ -11,6 +11,18 @@ frame fills the end if the next would wrap. A record above a quarter of the ring
 FIRST, MIDDLE ... and LAST frames, and may be larger than the ring. There is also a notice: the
 writer's latest three words, which the reader can look up at any time.
 
+`head` counts the bytes ever written, and `tail` those ever released. A position's offset in the
+data area is its remainder by the size. Here a ring of 4096 bytes has wrapped around once:
+
+    offset  0           608             2400        3200        3896    4096
+            |  frame C  |     free      |  frame A  |  frame B  |  PAD  |
+                        ^               ^           ^
+                   head = 4704     tail = 2400   _taken = 3200
+
+C has 600 bytes and did not fit into the last 200. The reader has taken A, and may still be using
+it in place. So the writer has 1792 bytes free, and gets A's 800 only when `release` moves the tail
+up to `_taken`. The reader's loop is `take`, use the records, `release`, and `sleep` if it is idle.
+
 At all times tail <= head <= tail + size, with whole frames between them. Positions are multiples of
 8 and only grow. Shared values are checked against these rules, and lengths are read once, so a
 faulty process causes an InvariantError rather than a wild read. The file is sealed against
@@ -130,6 +142,7 @@ cdef class Ring:
         except BaseException:
             os.close(fd)
             raise
+
         cdef ring_control* control = <ring_control*> (<_Mapping> mapping).base
         control.size = size_bytes
         control.version = LAYOUT_VERSION
@@ -209,6 +222,7 @@ cdef class Ring:
         cdef bint whole
         if self._partial is not None and self._partial is not record:
             raise InvariantError(f"another record before the rest of one, at {self._offset} bytes")
+
         PyObject_GetBuffer(record, &buffer, PyBUF_SIMPLE)
         try:
             if not 0 < buffer.len <= RECORD_BYTES_MAX:
@@ -223,6 +237,7 @@ cdef class Ring:
                 self._partial, self._partial_bytes = record, buffer.len
         finally:
             PyBuffer_Release(&buffer)
+
         if whole:
             self._partial = None
             self._offset = 0
@@ -234,6 +249,7 @@ cdef class Ring:
     cpdef bint wake_needed(self) except -1:
         """Whether the reader is asleep and must be woken. Call once per turn, after publishing."""
         self._alive()
+        # The fence pairs with the one in `sleep`. Clearing the flag makes one wake-up per sleep.
         ring_fence()
         if ring_load_flag(&self._control.reader_sleeps) == 0:
             return False
@@ -278,11 +294,14 @@ cdef class Ring:
         cdef uint64_t pad = contiguous if frame > contiguous else 0
         if not self._ensure_space(pad + frame):
             return 0
+
         if pad:
             self._put_header(at, <uint32_t> (pad - FRAME_BYTES), PAD)
             at = 0
         self._put_header(at, <uint32_t> length, flags)
         memcpy(self._data + at + FRAME_BYTES, data, length)
+
+        # The head moves last, so the reader never sees a frame that is half written.
         self._head += pad + frame
         ring_store_position(&self._control.head, self._head)
         return 1
@@ -298,15 +317,19 @@ cdef class Ring:
         Otherwise ask to be woken when half the ring is free. Asking for less would wake this
         process for every record.
         """
+        # The tail only grows, so an old reading of it can only underestimate the free space.
         if self._size - (self._head - self._tail_seen) < need:
             self._load_tail()
             if self._size - (self._head - self._tail_seen) < need:
+                # Ask first, and then look once more. The reader may have released everything just
+                # before it could see the flag, and then nothing would ever wake us.
                 self._waiting = True
                 ring_store_flag(&self._control.writer_waits, <uint32_t> (self._size // 2))
                 ring_fence()
                 self._load_tail()
                 if self._size - (self._head - self._tail_seen) < need:
                     return 0
+
         if self._waiting:
             self._waiting = False
             ring_store_flag(&self._control.writer_waits, 0)
@@ -335,6 +358,7 @@ cdef class Ring:
         cdef list records = []
         cdef uint64_t head = self._load_head()
         cdef uint64_t start = self._taken
+
         try:
             while self._taken != head:
                 self._take_frame(head, records)
@@ -343,6 +367,7 @@ cdef class Ring:
         except InvariantError:
             if not records:
                 raise
+
         self._records_taken += <uint64_t> len(records)
         return records
 
@@ -353,10 +378,13 @@ cdef class Ring:
         cdef uint32_t wanted
         if self._taken == self._tail:
             return False
+
         if RING_DEBUG:
             self._poison()
         self._tail = self._taken
         ring_store_position(&self._control.tail, self._tail)
+
+        # The fence pairs with the one in `_ensure_space`: we see its flag, or it sees our tail.
         ring_fence()
         wanted = ring_load_flag(&self._control.writer_waits)
         if wanted == 0:
@@ -395,6 +423,9 @@ cdef class Ring:
             raise InvariantError(f"sleep before release of {self._taken - self._tail} bytes")
         if self._load_head() != self._taken:
             return False
+
+        # A record may arrive between the check above and this flag. The writer would find the flag
+        # clear and wake nobody, so we must look again after setting it.
         ring_store_flag(&self._control.reader_sleeps, 1)
         ring_fence()
         if self._load_head() != self._taken:
@@ -418,6 +449,7 @@ cdef class Ring:
         cdef uint32_t flags = ring_load_once(header + 1)
         cdef uint64_t frame = FRAME_BYTES + align8(length)
         cdef uint64_t contiguous = self._size - at
+
         cdef bint begins = flags == WHOLE or flags == FIRST
         cdef bint good = flags <= PAD and frame <= contiguous and frame <= head - self._taken
         if flags == PAD:
@@ -430,6 +462,7 @@ cdef class Ring:
                 f"ring: frame of {length} bytes, flags {flags}, at {self._taken}, head {head}, "
                 f"size {self._size}, {'inside' if self._assembly is not None else 'no'} record"
             )
+
         at += FRAME_BYTES
         if flags == WHOLE and length <= COPIED_BYTES_MAX:
             records.append(PyBytes_FromStringAndSize(<char*> self._data + at, <Py_ssize_t> length))
@@ -450,6 +483,7 @@ cdef class Ring:
             use_huge_pages(PyBytes_AS_STRING(self._assembly), RECORD_BYTES_MAX)
         if length > RECORD_BYTES_MAX - self._assembled:
             raise InvariantError(f"ring: a record passes {self._assembled + length} bytes")
+
         buffer = PyBytes_AS_STRING(self._assembly)
         memcpy(buffer + self._assembled, data, <size_t> length)
         self._assembled += length

@@ -60,6 +60,7 @@ cdef bint search(Glob glob, const unsigned char* word, Py_ssize_t size) except -
     cdef bint found = False
     if size == 0:  # in Redis an empty word fits the empty pattern only
         return length == 0
+
     while not found:
         steps += 1
         if steps > most:
@@ -68,6 +69,7 @@ cdef bint search(Glob glob, const unsigned char* word, Py_ssize_t size) except -
                 "the pattern takes too long to match what is here; use fewer and shorter pieces "
                 "between its stars"
             )
+
         if place < length and pattern[place] == b"*":
             place += 1
             behind, taken = place, at
@@ -78,10 +80,12 @@ cdef bint search(Glob glob, const unsigned char* word, Py_ssize_t size) except -
         elif place < length and fits_one(pattern, length, word[at], &place, &steps):
             at += 1
         elif behind >= 0:
+            # A mismatch: let the last star take one more byte, and try again from there.
             taken += 1
             place, at = behind, taken
         else:
             break
+
     if steps > free:
         glob.spare -= steps - free
     return found
@@ -119,6 +123,7 @@ cdef bint fits_class(
     cdef bint found = False
     # Redis compares the ends of a range as C's signed characters.
     cdef signed char low, high, char = <signed char> byte
+
     at += negated
     while at < length and pattern[at] != b"]":
         if pattern[at] == b"\\" and at + 1 < length:
@@ -133,6 +138,7 @@ cdef bint fits_class(
         else:
             found = found or pattern[at] == byte
             at += 1
+
     steps[0] += at - place[0]
     if found == negated:
         return False

@@ -64,11 +64,14 @@ def unpack(bytes data not None, Py_ssize_t size, /):
     cdef Py_ssize_t filled = 0, count, back
     if not 0 <= size <= GROWTH_MAX * PyBytes_GET_SIZE(data):
         raise ValueError("a compressed string cannot have that length")
+
     unpacked = PyBytes_FromStringAndSize(NULL, size)
     out = <unsigned char*> PyBytes_AS_STRING(unpacked)
     while at < end:
         count = at[0]
         at += 1
+
+        # Below 32, the byte announces 1 to 32 literal bytes.
         if count < 32:
             count += 1
             if end - at < count or size - filled < count:
@@ -79,6 +82,9 @@ def unpack(bytes data not None, Py_ssize_t size, /):
                 at += 1
                 count -= 1
             continue
+
+        # Otherwise it repeats earlier output. Its top three bits begin the length, and the other
+        # five the distance: 0x20 0x04 copies 3 bytes from 5 bytes back.
         back = (count & 31) << 8
         count >>= 5
         if count == 7 and at < end:
@@ -89,12 +95,14 @@ def unpack(bytes data not None, Py_ssize_t size, /):
             raise ValueError("a compressed string is damaged")
         back += at[0] + 1
         at += 1
+
         if back > filled or size - filled < count:
             raise ValueError("a compressed string is damaged")
         while count:  # source and destination may overlap
             out[filled] = out[filled - back]
             filled += 1
             count -= 1
+
     if filled != size:
         raise ValueError("a compressed string is damaged")
     return unpacked

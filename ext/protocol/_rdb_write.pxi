@@ -162,6 +162,7 @@ def encode_stream_node(list entries not None, /):
     cdef uint64_t first_ms, first_sequence, ms, sequence
     cdef Py_ssize_t at, before, size
     cdef bint is_same
+
     # The objects are scattered in memory. Fetching them together is faster than one by one.
     for at in range(len(entries)):
         __builtin_prefetch(PyList_GET_ITEM(entries, at))
@@ -170,6 +171,7 @@ def encode_stream_node(list entries not None, /):
     for entry in entries:
         for at in range(len(entry)):
             __builtin_prefetch(PyTuple_GET_ITEM(entry, at))
+
     first = entries[0]
     first_ms = PyLong_AsUnsignedLongLongMask(first[0] >> 64)
     first_sequence = PyLong_AsUnsignedLongLongMask(first[0])
@@ -181,6 +183,7 @@ def encode_stream_node(list entries not None, /):
     for at in range(1, len(first), 2):
         pack.text(first[at], True)
     pack.listpack_number(0)
+
     for entry in entries:
         before, is_same = pack.elements, has_same_fields(entry, first)
         ms = PyLong_AsUnsignedLongLongMask(entry[0] >> 64)
@@ -196,11 +199,13 @@ def encode_stream_node(list entries not None, /):
             for at in range(1, len(entry)):
                 pack.text(entry[at], True)
         pack.listpack_number(pack.elements - before)
+
     pack.reserve(1)
     pack.little(0xFF, 1)
     size, pack.size = pack.size, 0
     pack.little(size, 4)
     pack.little(min(pack.elements, 0xFFFF), 2)
+
     out.reserve(17 + FRAMING_BYTES_MAX + size)
     out.big(16, 1)
     out.big(first_ms, 8)

@@ -483,6 +483,8 @@ cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     cdef Py_ssize_t size = 0
     if out is None:
         raise TypeError("replies are appended to a bytearray")
+
+    # The most common replies go straight into `out`, without the buffer below.
     if value is True:
         extend(out, b"+OK\r\n", 5)
         return
@@ -500,6 +502,7 @@ cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     elif type(value) is RawText and is_direct((<RawText> value).size):
         extend_bulk(out, (<RawText> value).data, (<RawText> value).size)
         return
+
     start(&buffer, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
     try:
         put_whole(&buffer, value)

@@ -110,6 +110,8 @@ cdef class _Inbox:
             return 0
         if size > PY_SSIZE_T_MAX // 4 - used:
             raise MemoryError()
+
+        # Reuse the space of parsed bytes if possible. Otherwise grow the block, or else replace it.
         if self.block is not None and self.start >= used and size <= self.capacity - used:
             self.window = None
             if self.block.views == 0:  # this moves no more bytes than were parsed
@@ -117,17 +119,20 @@ cdef class _Inbox:
                 self.start = 0
                 self.end = used
                 return 0
+
         cdef Py_ssize_t capacity = 2 * self.capacity if self.capacity else CAPACITY_FIRST
         if used == 0 and size <= CAPACITY_IDLE:
             capacity = size if size > CAPACITY_FIRST else CAPACITY_FIRST
         while capacity < self.end + size:
             capacity *= 2
+
         self.window = None
         if used and self.block.views == 0:
             self.block.grow(capacity)  # large blocks can grow without copying
             self.data = self.block.data
             self.capacity = capacity
             return 0
+
         cdef _Block block = _Block(capacity)
         if used:
             memcpy(block.data, self.data + self.start, used)
@@ -168,6 +173,9 @@ cdef class _Inbox:
         cdef Py_ssize_t length = size if stop == NULL else stop - p
         if length > self.line_bytes_max:
             return self.fail(too_big)
+
+        # If the line is incomplete, the next search resumes here. Otherwise a line that arrives
+        # byte by byte would take quadratic time.
         self.scanned = length
         if size - length < 2:
             return 0
@@ -201,16 +209,19 @@ cdef class _Inbox:
             buffer = <char*> PyMem_Malloc(text)
             if buffer == NULL:
                 raise MemoryError()
+
         try:
             words = split_words(p, p + text, buffer)
         finally:
             if buffer != few:
                 PyMem_Free(buffer)
+
         if words is None:
             words = split_around_json(p[:text])
         if words is None:
             self.fail("unbalanced quotes in request")
             return None
+
         self.start += length + 1
         self.scanned = 0
         return words

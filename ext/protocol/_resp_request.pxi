@@ -84,6 +84,7 @@ cdef class Parser(_Inbox):
                     return words
             elif self.begin_array() != 1:
                 return None
+
         if self.read_bulks() != 1:
             return None
         words = self.words
@@ -112,10 +113,12 @@ cdef class Parser(_Inbox):
             )
             if found != 1:
                 return found
+
         if count > self.argc_max:
             return self.fail("invalid multibulk length")
         if count > 0:
             # Allocate for the words that may have arrived, not for the announced count.
+            # The shortest word, "$0\r\n\r\n", takes six bytes.
             capacity = (self.end - self.start) // 6 + 1
             self.words = resp_new_list(capacity if capacity < count else <Py_ssize_t> count)
             self.left = <Py_ssize_t> count
@@ -133,6 +136,7 @@ cdef class Parser(_Inbox):
         if p[0] != 36:  # '$'
             got = PyUnicode_DecodeUTF8(p, 1, "surrogateescape")
             return self.fail(f"expected '$', got '{' ' if got in '\r\n' else got}'")
+
         found = self.read_length("invalid bulk length", "too big bulk count string", &size)
         if found != 1:
             return found
@@ -151,7 +155,9 @@ cdef class Parser(_Inbox):
         cdef Py_ssize_t size = 0
         cdef Py_ssize_t bulk = self.bulk
         cdef int found
+
         while self.left:
+            # `bulk` is the length of the next word, or -1 if its header has not been read yet.
             if bulk < 0:
                 after = NULL
                 if end - p > 3 and p[0] == 36:
@@ -171,10 +177,12 @@ cdef class Parser(_Inbox):
                     self.start = p - self.data
                     return self.fail("too big command")
                 self.taken += bulk
+
             if end - p < bulk + 2:
                 break
             if p[bulk] != 13 or p[bulk + 1] != 10:
                 return self.fail("expected CR LF after bulk")
+
             if not PyList_GET_SIZE(words):
                 resp_append(<PyObject*> words, resp_name_pointer(p, bulk))
             elif bulk < RAW_BYTES_MIN or self.value_filter is None:
@@ -183,9 +191,13 @@ cdef class Parser(_Inbox):
                 word = long_word(p, bulk)
                 self.has_raw |= type(word) is RawText
                 words.append(word)
+
             p += bulk + 2
             bulk = -1
             self.left -= 1
+
+        # Remember the place. If the input ends in "$5\r\nhe", the next call begins at "he" with
+        # `bulk` at 5, and with the earlier words already in `words`.
         self.start = p - self.data
         self.bulk = bulk
         return self.left == 0

@@ -9,6 +9,9 @@ A record is a 64-byte little-endian header followed by a payload:
     16 u64 term                                56 u32 count     commands in the payload
     24 u64 time_ms   cluster time              60 u8 kind, u8 version = 1, u16 reserved = 0
 
+To *seal* a record is to write this header and its checksum. The leader seals each log entry once,
+and the same bytes then go to its log file, to the peers and to each node's ring.
+
 The payload of a COMMANDS record is `count` consecutive msgpack arrays [target, word, ...].
 Other kinds carry one value or nothing. Values are None, bool, int (64 bit), float, str, bytes, list
 and dict. A str is UTF-8 with surrogateescape, so any bytes survive.

@@ -161,10 +161,12 @@ cdef class ChunkItems:
         cdef int code
         if self.text_code < 0 or at >= source.size or source.data[at - 1] != 0x94:
             return False
+
         if not find_text(source, &at, &key_size):
             return False
         key_at = at
         at += key_size
+
         if at >= source.size:
             return False
         code = source.data[at]
@@ -174,6 +176,7 @@ cdef class ChunkItems:
         value_end = at + value_size
         if value_end >= source.size or source.data[value_end] != 0xC0:
             return False
+
         value = None
         if code == self.text_code:
             value = string_in(source, at, value_end)
@@ -181,6 +184,7 @@ cdef class ChunkItems:
             value = collection_in(source, at, value_end, code)
         if value is None:
             return False
+
         run[word_text(<const char*> source.data + key_at, key_size)] = value
         source.at = value_end + 1
         return True

@@ -71,11 +71,13 @@ cpdef bytes seal_group(
     cdef Py_ssize_t length
     cdef Out out
     cdef bytes group, record
+
     for record in records:
         body += padded(len(record))
     body += ALIGN_BYTES
     if offset > <u64> PY_SSIZE_T_MAX:
         raise OverflowError("no file is that long")
+
     memset(&out, 0, sizeof(out))
     out.limit = RECORD_BYTES_MAX
     try:
@@ -88,6 +90,7 @@ cpdef bytes seal_group(
             pack_state(&out, &state, vote, body, blanks, STATE_BYTES_MAX - HEADER_BYTES)
             length = HEADER_BYTES + out.used
             group = joined(records, length, body)
+
         memcpy(PyBytes_AS_STRING(group) + HEADER_BYTES, out.data, <size_t> out.used)
         # The time field repeats the length, so one corrupt byte cannot move the record's end.
         seal_at(

@@ -150,6 +150,7 @@ cpdef bytes seal(
     cdef Py_ssize_t length
     if kind == 0:
         raise InvariantError("invariant broken: a record has a kind")
+
     PyObject_GetBuffer(payload, &view, PyBUF_SIMPLE)
     try:
         if view.len > RECORD_BYTES_MAX - HEADER_BYTES:
@@ -275,6 +276,7 @@ cdef class Records:
                 raise StopIteration
             if not is_whole(at, left):
                 raise ProtocolError(f"no whole record at byte {self.offset}")
+
             length = <Py_ssize_t> get_le(at, 4)
             record = PyBytes_FromStringAndSize(<const char*> at, length)
             self.offset += (length + self.align - 1) // self.align * self.align

@@ -96,6 +96,7 @@ cdef object take_number(In* source, int lead, Py_ssize_t lead_at):
     cdef unsigned int half
     cdef float single
     cdef double number
+
     if lead == 0xCA:
         width = 4
     elif lead == 0xCB:
@@ -106,6 +107,7 @@ cdef object take_number(In* source, int lead, Py_ssize_t lead_at):
         ends_early(lead_at)
     bits = get_be(source.data + source.at, width)
     source.at += width
+
     if lead == 0xCA:
         half = <unsigned int> bits
         memcpy(&single, &half, 4)
@@ -270,6 +272,7 @@ cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
     cdef list words
     if lead_at >= source.size:
         ends_early(lead_at)
+
     lead = source.data[lead_at]
     source.at = lead_at + 1
     if 0x90 <= lead <= 0x9F:
@@ -280,6 +283,7 @@ cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
         raise ProtocolError(f"the value at byte {lead_at} is not a command")
     if count < 2:
         raise ProtocolError(f"the command at byte {lead_at} has no name")
+
     open_container(source, count, 0, lead_at)
     source.owed -= 1
     source.raw_depth = NO_DEPTH
@@ -287,6 +291,7 @@ cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
     target = take(source, 0)
     if not PyLong_Check(target) or target is True or target is False:
         raise ProtocolError(f"the command at byte {lead_at} has no worker offset")
+
     words = PyList_New(count - 1)
     for number in range(count - 1):
         source.owed -= 1
@@ -298,6 +303,7 @@ cdef tuple take_command(In* source, ValueFilter value_filter, object wrap):
                 source.raw_depth = value_filter.raw_depth(target, word)
         Py_INCREF(word)
         PyList_SET_ITEM(words, number, word)
+
     if source.has_raw:
         value_filter.apply_logged(target, words)
     return target, words

@@ -22,13 +22,16 @@ cpdef long long commit_index(Numbers matches) except? -1:
     cdef long long index
     cdef Py_ssize_t count = matches.size
     cdef Py_ssize_t at, done
+
     for done in range(1, count):  # insertion puts them highest first; there are a handful
         index, at = held[done], done
         while at > 0 and held[at - 1] < index:
             held[at] = held[at - 1]
             at -= 1
         held[at] = index
+
     matches.size = 0
+    # A majority of five is three, so 9 7 7 4 2 gives 7. Four need three too, so 9 7 4 2 gives 4.
     return held[count // 2]
 
 

@@ -77,6 +77,7 @@ cdef class WalWriter:
         """
         cdef wal_writer* p = idle(self)
         cdef size_t length = <size_t> len(data)
+        # The thread reads these bytes without the GIL, so they must stay alive until `take`.
         self._data = data
         p.is_same_file, p.is_quiet = is_same_file, is_quiet
         writer_begin(p, fd, PyBytes_AS_STRING(data), length, offset, synced)

@@ -22,6 +22,7 @@ cdef bytes frame_start(int kind, const unsigned char* head, Py_ssize_t size, Py_
     cdef unsigned char* at
     if length > PEER_FRAME_BYTES_MAX or size > 0xFFFF:
         raise ProtocolError(f"a peer frame of {length} bytes passes the bound")
+
     start = PyBytes_FromStringAndSize(NULL, PREFIX_BYTES + size)
     at = <unsigned char*> PyBytes_AS_STRING(start)
     put_le(at, <u64> length, 4)
@@ -99,6 +100,7 @@ cdef class FrameReader:
         return PyByteArray_AS_STRING(self.buffer) + self.end
 
     cdef int ensure_space(self) except -1:
+        # Copy to a new buffer, and leave the old one intact for the frames that point into it.
         cdef Py_ssize_t used = self.end - self.start
         cdef Py_ssize_t size = PyByteArray_GET_SIZE(self.buffer)
         cdef bytearray fresh = bytearray(max(READ_BYTES, size * 2 if used > size // 2 else size))
@@ -148,6 +150,7 @@ cdef class FrameReader:
         cdef Frame frame
         if have < PREFIX_BYTES:
             return None
+
         at = <const unsigned char*> PyByteArray_AS_STRING(self.buffer) + self.start
         length = <Py_ssize_t> get_le(at, 4)
         head_bytes = <Py_ssize_t> get_le(at + 6, 2)
@@ -155,12 +158,15 @@ cdef class FrameReader:
             raise ProtocolError(
                 f"the peer speaks frame version {at[5]}, this node {FRAME_VERSION}"
             )
+
+        # Check the length before waiting for the rest, or a peer could make us buffer 4 GiB.
         if length < PREFIX_BYTES + head_bytes or length > self.frame_bytes_max:
             raise ProtocolError(f"a peer frame claims {length} bytes")
         if have < length:
             return None
         if head_crc(at[4], at + PREFIX_BYTES, head_bytes) != get_le(at + 8, 4):
             raise ProtocolError("a peer frame's header does not match its checksum")
+
         frame = Frame.__new__(Frame)
         frame.type = at[4]
         frame.buffer = self.buffer

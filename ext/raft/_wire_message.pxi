@@ -220,9 +220,11 @@ cpdef list encode_message(Message message):
     cdef Entry entry
     if message is None:
         raise TypeError("a message is required")
+
     for entry in message.entries:
         pieces.append(entry.record)
         body_bytes += entry.size
+
     at[0] = 0x90 | FIELDS
     at = put_number(at + 1, message.kind)
     at = put_number(at, message.term)
@@ -251,17 +253,21 @@ cpdef Message decode_message(str sender, long long incarnation, str to, Frame fr
     cdef const unsigned char* at
     if frame is None:
         raise TypeError("a frame is required")
+
+    # The usual header is read in place, without making a list of Python numbers.
     if frame.is_decoded or not take_numbers(
         <const unsigned char*> PyByteArray_AS_STRING(frame.buffer) + frame.at, frame.head_bytes,
         numbers,
     ):
         take_fields(frame.header, numbers)
+
     for position in range(FIELDS):
         if numbers[position] >> 63:  # the core computes with signed numbers
             raise ProtocolError(f"a message from a peer has a bad field: {numbers[position]}")
     kind = kinds_on_wire[numbers[0]] if numbers[0] < <u64> len(kinds_on_wire) else None
     if kind is None:
         raise ProtocolError(f"a message from a peer has the unknown kind {numbers[0]}")
+
     message = Message.__new__(Message)
     message.kind = kind
     message.term = numbers[1]
@@ -273,10 +279,12 @@ cpdef Message decode_message(str sender, long long incarnation, str to, Frame fr
     message.context = numbers[7]
     message.clock_ms = numbers[8]
     message.to_incarnation = numbers[9]
+
     message.sender = sender
     message.incarnation = incarnation
     message.to = to
     message.entries = ()
+
     if frame.is_decoded:
         take_entries(message, read_entries(frame.body, ENTRIES_MAX))
     elif frame.at + frame.head_bytes < frame.end:

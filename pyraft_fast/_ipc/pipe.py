@@ -355,6 +355,8 @@ class Decoder:
             if size > KEEP_BYTES:
                 self._buffer = memoryview(bytearray(READ_BYTES))
             return self._buffer
+
+        # If little room is left, move the unread bytes to the front, or to a larger buffer.
         if size - self._end < READ_BYTES // 4:
             needed = self._wanted if self._wanted > used else 2 * used
             fresh = self._buffer
@@ -382,10 +384,12 @@ class Decoder:
         length, number = _unpack_prefix(self._buffer, self._start)
         if length > self._frame_bytes_max or number not in _TYPES:
             raise ProtocolError(f"a pipe frame of type {number} claims {length} bytes")
+
         begin = self._start + _PREFIX_BYTES
         if self._end - begin < length:
             self._wanted = _PREFIX_BYTES + length
             return None
+
         message = _decode(number, self._buffer[begin : begin + length])
         self._start = begin + length
         self._wanted = 0

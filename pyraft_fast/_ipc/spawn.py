@@ -168,14 +168,18 @@ def start_child(
         for end in (pipe, theirs):
             end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, PIPE_BUFFER_BYTES)
             end.setblocking(False)
+
         ring = Ring.create(ring_bytes)
         undo.callback(ring.close)
         mailbox = Mailbox.create()
         undo.callback(mailbox.close)
+
         to_serving = make_wakeup()
         undo.callback(os.close, to_serving)
         to_consensus = make_wakeup()
         undo.callback(os.close, to_consensus)
+
+        # Our copy of the child's end must be closed, or the pipe would stay open when it dies.
         with theirs, contextlib.ExitStack() as lent:
             ours = (theirs.fileno(), ring.fd, mailbox.fd, to_serving, to_consensus)
             shared = [above_stdio(fd, lent) for fd in (*ours, listen_fd, lock_fd)]
@@ -277,13 +281,16 @@ def take_ends(arguments: Sequence[str]) -> Ends:
         fds = [int(named[option]) for option in OPTIONS]
     except ValueError:
         raise ConfigError(f"descriptors are numbers, not {list(named.values())}") from None
+
     for fd in fds:
         os.set_inheritable(fd, False)
     pipe_fd, ring_fd, mailbox_fd, to_serving, to_consensus, listen_fd, lock_fd = fds
+
     ring = Ring.attach(ring_fd)
     os.close(ring_fd)
     mailbox = Mailbox.attach(mailbox_fd)
     os.close(mailbox_fd)
+
     pipe = socket.socket(fileno=pipe_fd)
     listener = PeerListener(fileno=listen_fd)
     pipe.setblocking(False)
