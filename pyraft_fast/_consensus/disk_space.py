@@ -148,17 +148,23 @@ class DiskSpace:
         self._is_measuring = False
         if job.cancelled() or job.exception() is not None:
             return  # the log writer will notice a broken disk
+
         free, newest, written, others, _ = self._found = job.result()
         is_full, self._is_full = self._is_full, False
         self._has_yielded = is_full
+
         snapshot = self._driver.snapshot
         first = 1 if snapshot is None else snapshot.index + 1  # the first entry not in it
         behind = self._wal.bytes_from(first)
         need = newest + behind
         self._is_short = is_full or free < need + self._usable // SHORT_SHARE
+
         spare = free - need - self._usable // SHORT_SHARE
         is_needed = self._is_short or self._driver.receiver.lacks_room
         self._driver.history.trim(0 if is_needed else spare // HISTORY_SHARE)
+
+        # Tell the log how much space to leave for the next snapshot. `written` is the part of it
+        # that is already on disk.
         if written:
             self._wal.leave(max(need - written, 0))
         elif free >= need:
@@ -167,6 +173,7 @@ class DiskSpace:
             self._wal.leave(free + others)
         else:
             self._wal.leave(0)
+
         if self._is_short:
             self._driver.drop_old_files()
             worth = 0 if is_full else max(self._usable // GAIN_SHARE, newest // SHORT_SHARE)
@@ -188,12 +195,14 @@ class DiskSpace:
             self._has_yielded = True
             self._driver.history.trim(0)
             return None
+
         if self._wal.last != self._full_at:  # there was progress since the last time
             self._full_at = self._wal.last
             self._wait_until = now + WAIT_SECONDS
             with contextlib.suppress(RaftException):  # alone, or nobody else could lead
                 self._driver.raft.transfer(None)
                 self._driver.wake()
+
         self._is_full = True
         self.check()
         if self._found.written or now < self._wait_until:

@@ -1,13 +1,30 @@
 """The driver, which feeds events to the Raft core and carries out the resulting work.
 
-All events of one loop turn (frames, ticks, finished writes, proposals) go into the core first. Then
-a single `take()` returns the work. Messages that do not depend on the disk are sent at once. Writes
-go to the log writer, together with the messages that must wait for them. Committed entries go into
-the ring. Nothing here waits for a peer or the serving process. A leader with followers never waits
-for the disk either; other nodes write small groups in this loop, as long as the disk is fast.
+Frames, ticks and finished writes go into the core as they arrive, and schedule a turn. The turn
+adds the batches in the mailbox, and calls `take()` once. So whatever has arrived together shares
+one write to the disk.
 
-The *ring* is the queue in shared memory that takes committed entries to the serving process. A
-*loan* is a part of the leader's lease, with which a follower reads without asking.
+    frames, ticks ───┐                 ┌─► 1. lease notice
+    finished writes ─┼─► core ─ take() ┼─► 2. links        `send_now`
+    mailbox, pipe ───┘                 ├─► 3. ring         committed entries, answers to reads
+                                       └─► 4. log writer   term, vote and new entries
+                                               └─ once synced: `persisted`, then `send_after_sync`
+
+A write takes several turns. Here entry 8 is committed in a cluster of three:
+
+    leader                                  follower
+    takes a batch, and makes it entry 8
+    sends 8, and starts to write it ──────► writes 8, and holds back its reply
+    its write ends: one copy of three       its write ends
+    two copies: 8 is committed ◄─────────── sends the reply
+    puts 8 into the ring
+
+The leader sends before it writes, so the two syncs overlap (thesis section 10.2.1). That is safe
+because its own copy counts only from `persisted` on. If its disk is slow, the two followers make
+a majority without it.
+
+A vote waits for the disk as the follower's reply does. If the power fails before that sync, no
+other node has seen the vote, so it does not matter whether the restarted node remembers it.
 
 Use the driver only in the consensus process's loop, and call `wake` after giving `raft` an input.
 To stop, call `return_loan`, close the links, call `rest`, wait for `is_published`, and `close`.
@@ -128,6 +145,7 @@ class Driver:
         self._server = parts.server
         self._loop = asyncio.get_running_loop()
         self._poller = poller_of(parts.system)
+
         self.sender = SnapshotSender(
             host,
             parts.links.send,
@@ -145,6 +163,7 @@ class Driver:
             lambda: self.snapshot_fetcher.has,
             parts.system.disk,
         )
+
         self.snapshot_fetcher = SnapshotFetcher(self)
         self.log_export = LogExport(self.raft.log, self._loop.time)
         # Who opened each peer's newest link, even if that link has closed.
@@ -153,6 +172,7 @@ class Driver:
         self.readiness = PeerReadiness(self.raft)
         self._mailbox = parts.mailbox
         self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
+
         self._turn_due = False
         self._turn_callback = self._turn
         self._written_callback = self._written
@@ -165,10 +185,12 @@ class Driver:
         self._writing: Queue[RaftWork] = Queue()  # one for each job that calls `_written`
         self._durable: Sequence[Message] = ()  # messages whose writes are now on disk
         self._waiters: list[asyncio.Future[None]] = []
+
         self._ticks = TickCounter(TICK_SECONDS, self._poller.time())
         self._ticks_to_slow = SLOW_TICKS
         self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
         self._has_released = False  # freed memory could be returned to the system
+
         self._notice = LeaseNotice(self.raft, self.publisher.ring)
         self._scheduler = Scheduler(self.raft.log, parts.system.set_batch)
         self._distances = DistanceWatch(self.raft, host.log)
@@ -177,6 +199,7 @@ class Driver:
         self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
         self.disk.on_full = self.disk_space.full
         self.disk.on_reported = self._send_durable
+
         self._timer = self._poller.timer(self._tick)
         self._timer.set(self._ticks.sleep(1))
         self._update_links()
@@ -233,6 +256,7 @@ class Driver:
             self.raft.tick(self.clock.now())
         if count:
             self.wake()
+
         self._ticks_to_slow -= max(count, 1)
         if self._ticks_to_slow <= 0:
             self._ticks_to_slow = SLOW_TICKS
@@ -244,6 +268,7 @@ class Driver:
             self.disk_space.check()
             self._distances.check()
             self._release_old()
+
         self._notice.tick(count)
         self._scheduler.tick(count)
         self._timer.set(self._ticks.sleep(self._rest_ticks()))
@@ -382,6 +407,7 @@ class Driver:
         self._catch_up_ticks()
         nid = caller.nid
         caller.heard_at = self._poller.time()
+
         if frame.type == _MESSAGE:
             self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
             self.wake()
@@ -413,21 +439,26 @@ class Driver:
     # Effects
 
     def _turn(self) -> None:
+        # Collect the inputs. A quiet write ends without a wakeup, so we have to ask for it.
+        # `_turn_due` is cleared only afterwards, or these inputs would schedule a second turn.
         self.disk.listen()
         self.intake.take()
         request = self._mailbox.take_read()
         if request:
             self.read(request >> 1, request & 1 == 1)
         self._turn_due = False
+
         # The clock is read after the inputs, so that the lease covers them.
         self.raft.steady_ms = self._poller.steady_ms()
         work = self.raft.take()
+
         # Serving must see that a lease has ended before any message that ends it is sent.
         self._notice.show()
         if work.send_now:
             self._send(work.send_now)
         if self._are_links_stale():
             self._update_links()
+
         for read in work.reads:
             self.publisher.add_read(read.context, read.index, read.clock_ms)
         for context in work.failed_reads:
@@ -435,6 +466,7 @@ class Driver:
         if self.raft.borrower.is_holding(self.raft):
             self.publisher.expect(work.commit)  # the loan is of no use until that is applied
         self.publisher.pump(work.commit, self.raft.log)
+
         if (
             work.role_change is not None
             or work.membership is not None
@@ -444,10 +476,14 @@ class Driver:
         if self._is_refused and self.raft.accepts:
             self._is_refused = False
             self._serving.resend()
-        if work.needs_disk():  # last, because writing on the loop itself blocks it
+
+        # The disk comes after the links and the ring, because a small write may block this loop.
+        # Clients whose entries are already committed would otherwise wait for it too.
+        if work.needs_disk():
             self._write(work)
         for nid in work.wants_snapshot:
             self._send_snapshot(nid)
+
         if self._ticks.slept and self._rest_ticks() == 1:  # the next tick has something to do
             self._tick()
         self._wake_waiters()
@@ -459,12 +495,17 @@ class Driver:
                 self.wake()  # others may be needed instead
 
     def _write(self, work: RaftWork) -> None:
+        """Queue the writes of `work`, and hold back its messages until they are on disk."""
         if work.snapshot is not None:
             self._reset(work.snapshot, work.state or self._hard)
+
         entries = work.entries
         waiting = work.send_after_sync
         if work.state is not None:
             self._hard = work.state
+
+        # There may be nothing to write, and still a reason to wait. If entry 8 arrives twice, the
+        # second reply vouches for the first write, which may not have ended yet.
         if work.state is None:
             if self.disk.is_idle():
                 self._send_synced(waiting)
@@ -472,10 +513,12 @@ class Driver:
                 self._writing.append(work)
                 self.disk.submit(AfterJob(self._written_callback))
             return
+
         job = write_job(self._hard, [], 0, self._written_callback)
         for entry in entries:
             job.first_index = job.first_index or entry.index
             job.records.append(entry.record)
+
         # Only a leader with peers must not block: it has heartbeats and replies to handle.
         job.may_wait = not self.raft.is_leader or not self.raft.peers
         job.is_quiet = not waiting and self.raft.awaits_replies()
@@ -487,6 +530,7 @@ class Driver:
         work = self._writing.popleft()
         waiting = work.send_after_sync
         self._durable = [*self._durable, *waiting] if self._durable else waiting
+
         if work.entries:
             entry = work.entries[-1]
             self.raft.persisted(entry.index, entry.term)
@@ -524,6 +568,7 @@ class Driver:
         self._followed = (membership, certain)
         members = (*certain.members, *membership.members)  # leaving nodes must still be notified
         targets = {m.nid: LinkTarget(m.nid, m.addr, m.incarnation) for m in members}
+
         for nid, caller in self._server.callers().items():
             if caller.incarnation in certain.removed:
                 self._server.drop(nid)
@@ -533,6 +578,7 @@ class Driver:
             if not is_same and caller.incarnation not in membership.removed:
                 # It joined or rejoined after the end of our log, and may even be the leader now.
                 targets[nid] = LinkTarget(nid, caller.addr, caller.incarnation)
+
         targets.pop(me.nid, None)
         self._links.follow(targets.values())
 
@@ -550,18 +596,23 @@ class Driver:
         now = self._soft = soft or before
         if now is None:
             return
+
         membership = self.raft.membership
         addr = self.address_of(now.leader)
         can_serve = (
             now.role != Role.REMOVED and membership.is_complete and self._reaches_enough(now.leader)
         )
         reported = (now.role, now.term, now.leader, addr, can_serve)
+
         self._is_removal_unreported = now.role == Role.REMOVED and not self.is_published
         if reported != self._reported and not self._is_removal_unreported:
             self._reported = reported
             self._serving.role(*reported)
         if now.role == Role.REMOVED and (before is None or before.role != now.role):
             self._host.log(logging.WARNING, REMOVED_TEXT)
+
+        # If the term, the leader or its willingness to accept batches has changed, some may have
+        # been dropped. Resending is safe: a batch that is logged twice takes effect only once.
         if before is not None and before[1:] == now[1:]:
             return
         self._resender.reset_backoff()
@@ -671,12 +722,16 @@ class Driver:
             wal.begin_of_last(disk_space.tail_bytes, index),
             purged + 1,
         )
+
+        # Keep more for peers that are up, but not without limit, or one slow peer could fill the
+        # disk. A peer that falls behind `floor` needs a snapshot.
         floor = wal.begin_of_last(disk_space.tail_bytes_max, index)
         for nid, progress in self.raft.progress.items():
             if self._links.is_up(nid):
                 lowest = min(lowest, progress.match + 1)
         for sent in self.sender.indexes():
             lowest = min(lowest, sent + 1)
+
         stable = self.raft.log.stable + 1
         return max(1, min(stable, max(self.log_export.keep_from(lowest), floor)))
 

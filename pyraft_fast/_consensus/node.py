@@ -1,8 +1,22 @@
 """The lifecycle of a node's consensus: join or create a cluster, then run as a member.
 
-The node reads its files, looks for a cluster if it has none (answering only probes), runs, and
-shuts down. The serving process may send messages at any time. Batches that arrive before there is a
-cluster are dropped, and requested again later with RESEND.
+A start goes like this, here with a snapshot at 900 and a log that ends at 962:
+
+    serving                         consensus
+    Start(settings) ──────────────► opens the peer port, and refuses links for now
+                                    finds the log and the newest intact snapshot
+                                    reads the log, erases a torn end, and syncs a new start number
+    loads the snapshot ◄─────────── Ready(start number, snapshot 900)
+                                    starts the driver: links, ticks and votes
+    AppliedIndex(900) ────────────► publishes from 901 on, as far as entries are committed
+
+So a node takes part in Raft while its data are still loading. If only this process was restarted,
+the serving process may be further along, and publishing continues from there.
+
+A node without a log first joins or founds a cluster (`membership.join`). Either way it writes a
+log, and then starts from that like any other node. If it has to ask other nodes, it sends `Ready`
+beforehand, with cluster 0. Batches that arrive before there is a driver are dropped, and requested
+again later with RESEND.
 """
 
 from __future__ import annotations
@@ -107,6 +121,7 @@ class ConsensusNode:
         self._rng = system.new_rng()
         self._mailbox = mailbox
         self.identity = Identity(0, settings.nid, settings.addr, 0)
+
         self._wakeup = wakeup  # signalled when the mailbox has a batch or the ring has room
         self._poller = poller_of(system)
         # With commit_at_once, answers wait for followers to apply entries, so never delay them.
@@ -114,6 +129,7 @@ class ConsensusNode:
         self._publisher = Publisher(ring, wake_serving, later, self._snapshot_place)
         self._lazy_timer = self._poller.timer(self._publisher.wake_late)
         self._applied: int | None = None
+
         self._driver: Driver | None = None
         self._control: Control | None = None  # set along with the driver
         self._purge: FilePurge | None = None  # likewise
@@ -121,6 +137,7 @@ class ConsensusNode:
         self._founding_backup = ""  # the backup on which this process has seen its cluster founded
         self._founders: tuple[str, ...] = ()  # and the nodes that took part
         self._recovered: recovery.RecoveredState | None = None
+
         self._pool = system.make_pool(1, thread_name_prefix="snapshots")
         self.auth = make_authenticator(
             settings, lambda: Principal(self.identity.cluster, self.identity.nid), self.log
@@ -130,6 +147,7 @@ class ConsensusNode:
         self._other_clusters = OtherClusters(self.log)
         self._relocation = Relocation(settings, system.disk)
         self._id_claims = IdClaims()
+
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_ending = False
 
@@ -148,15 +166,21 @@ class ConsensusNode:
     async def _start(self) -> None:
         settings, system, disk = self._settings, self._system, self._system.disk
         loop = asyncio.get_running_loop()
+
+        # A crash while founding or joining can leave a log without members or a term. Such a node
+        # is still new, and has to look for its cluster again.
         await loop.run_in_executor(None, recovery.discard_blank_log, settings, disk)
         found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
         if found.log is None:
             await self._find_cluster(found)
             found = await loop.run_in_executor(None, recovery.scan_folder, settings, disk)
+
         start = rollback_detector.number_of_start(self._system.wall_ms(), self._rng)
         recovered = await loop.run_in_executor(
             None, recovery.open_log, settings, disk, found, start, history_files(settings, system)
         )
+
+        # Store the election timeout before the core runs, because leases will rest on it.
         promises = await loop.run_in_executor(
             None,
             PromiseFile,
@@ -174,12 +198,15 @@ class ConsensusNode:
             promises.allowed_ms,
             self._system.new_seed(),
         )
+
+        # The driver dials the members at once, so first decide which of them it may contact.
         if settings.drill:
             drill.check_members(settings, raft.membership)
         await self._relocation.begin(raft.membership, raft.incarnation)
         driver = self._run(recovered, raft)
         driver.raft.term_skip = rollback_detector.term_skip(driver.raft, start)
         control = self._control = Control(driver, self, self._relocation.met)
+
         self._spawn(promises.lower())
         self._watch = FileWatch(driver, recovered.wal, settings.folder, settings.nid, self._lock)
         self._spawn(self._watch.run())
@@ -203,6 +230,9 @@ class ConsensusNode:
             recovery.found_cluster, settings, system, found, cluster, incarnation
         )
         data = ", with the data of its backup" if settings.backup else ""
+
+        # A missing log does not prove that this node is new. If there are signs of earlier data, it
+        # may join a cluster, but must not found an empty one in their place.
         lost = await loop.run_in_executor(None, recovery.lost_log, settings, system.disk)
         if self._lock is not None and not self._lock.is_in_place:  # this process was restarted
             raise StartError(f"the files in {settings.folder} were removed while the node ran")
@@ -210,6 +240,7 @@ class ConsensusNode:
             refusal: StartError | None = recovery.refuse_founding(lost)
         else:
             refusal = await loop.run_in_executor(None, refusal_to_found, settings, system.disk)
+
         if not settings.others:
             if refusal is not None:
                 raise refusal
@@ -220,6 +251,7 @@ class ConsensusNode:
             self.log(logging.INFO, f"founding cluster {cluster:016x} of one node{data}")
             await loop.run_in_executor(None, found_cluster, 1)
             return
+
         self._report_ready(0, incarnation, 1, None)
         self._parent.role("joining", 0, "", "", False)
         joiner = self._joiner = Joiner(self.identity, settings, self._rng, self.log, auth=self.auth)
@@ -233,11 +265,13 @@ class ConsensusNode:
         verdict = await joiner.run(refusal, is_restored)
         if settings.backup and joiner.founders:
             self._founding_backup, self._founders = settings.backup, joiner.founders
+
         if isinstance(verdict, Bootstrap):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
             await loop.run_in_executor(None, found_cluster, verdict.voters)
             return
+
         self.log(logging.INFO, f"joined cluster {verdict.cluster:016x}")
         if settings.backup and not joiner.is_backup_shared:
             self.log(
@@ -261,6 +295,7 @@ class ConsensusNode:
         self.identity = Identity(
             identity.cluster, settings.nid, settings.addr, identity.incarnation
         )
+
         warn = partial(self.log, logging.WARNING)
         disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
         raft.has_waiters = self._publisher.has_waiters
@@ -280,11 +315,13 @@ class ConsensusNode:
             self._system,
             HistoryKeeper(settings, self._system, recovered.wal, self._pool, self.log),
         )
-        if self._joiner is None:
+
+        if self._joiner is None:  # otherwise `_find_cluster` has sent it
             self._report_ready(
                 identity.cluster, identity.incarnation, recovered.start, recovered.snapshot
             )
         self._joiner = None
+
         driver = Driver(self, self._parent, parts)
         self._purge = FilePurge(driver, recovered.wal, settings, self._pool)
         self._drive(driver)
@@ -293,7 +330,8 @@ class ConsensusNode:
             f"node {settings.nid} of cluster {identity.cluster:016x}: log up to index "
             f"{raft.log.last}, term {raft.term}",
         )
-        if self._applied is not None:
+
+        if self._applied is not None:  # it arrived while this node was joining
             self._publisher.begin(self._applied, identity.incarnation)
         return driver
 
@@ -444,6 +482,9 @@ class ConsensusNode:
         self._is_ending = True
         driver = self._driver
         checking = None if self._watch is None else self._spawn(self._watch.check())
+
+        # Without a handover, the cluster would have no leader for an election timeout (thesis
+        # section 3.10). The handover and the return of a loan both need the links.
         if hands_over and self._control is not None:
             try:
                 await self._control.hand_over(HANDOVER_SECONDS_MAX)
@@ -451,6 +492,7 @@ class ConsensusNode:
                 self.log(logging.INFO, f"could not hand over leadership: {error}")
         if driver is not None:
             driver.return_loan()
+
         self.links.close()
         self.server.close()
         if driver is not None:

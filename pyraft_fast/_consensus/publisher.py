@@ -160,7 +160,9 @@ class Publisher:
             self.named = place.path
             if not self._put(_seal_snapshot(place)):
                 return
+
         while published < commit:
+            # If the reader has 500 and the log now starts at 801, only a snapshot can fill the gap.
             if published + 1 < log.first:
                 if self.named:
                     return  # wait until the previous snapshot is loaded
@@ -171,15 +173,18 @@ class Publisher:
                 if not self._put(_seal_snapshot(place)):
                     return
                 continue
+
             entries = log.read(published + 1, commit + 1, READ_BYTES_MAX)
             if not entries:
                 raise broken("a committed entry is not in the log", published + 1, commit)
             for entry in entries:
                 if entry.index != published + 1:
                     raise broken("gap in what is published", entry.index)
+                # This counts even if the ring is full, since `_put` then keeps the record.
                 self.published = published = entry.index
                 if not self._put(entry.record):
                     return
+
         while self._answers.size:
             if not self._put(self._answers.popleft()):
                 return

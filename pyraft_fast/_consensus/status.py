@@ -64,6 +64,7 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
     for member in raft.membership.members:
         if member.nid == me.nid:
             continue
+
         caller = driver.callers.get(member.nid)
         peer: dict[str, object] = {
             "nid": member.nid,
@@ -76,6 +77,7 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
             peer["priority"] = raft.peer_settings[member.nid].priority
         if member.nid in raft.ready:
             peer["ready"] = raft.ready[member.nid] and is_up(member.nid)
+
         progress = raft.progress.get(member.nid)
         if progress is not None:
             peer["match"], peer["fit"] = progress.match, is_fit(raft, progress)

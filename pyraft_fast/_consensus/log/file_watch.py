@@ -79,6 +79,7 @@ class FileWatch:
                     await loop.run_in_executor(None, self._renew)
             except OSError:  # a segment was closed meanwhile, or the log writer will fail too
                 return
+
             if path and path == self._driver.snapshot_place().path:
                 self._check_snapshot(path, found.snapshot_bytes)
             if not found.is_log_in_place:
@@ -155,6 +156,7 @@ class FileWatch:
         with contextlib.suppress(RaftException):  # it does not lead, or it is alone
             driver.raft.transfer(None)
         driver.rest()
+
         await asyncio.sleep(CHECK_SECONDS)  # a write in progress may still be acknowledged
         needed = driver.raft.log.commit
         saved = "its data could not be saved"
@@ -164,6 +166,7 @@ class FileWatch:
                 break
             driver.want_snapshot()
             await asyncio.sleep(CHECK_SECONDS)
+
         return (
             f"{error}; {saved}. If the other nodes can form a majority, start those that are down, "
             "rename this folder and start the node with -e. Only if they never can, make a new "

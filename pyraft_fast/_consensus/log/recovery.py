@@ -136,21 +136,29 @@ def open_log(
     warnings = [*found.warnings, *([recovered.torn] if recovered.torn else [])]
     cluster = recovered.identity.cluster
     check_joins(settings.folder, cluster, recovered.first, snapshot, found.snapshot_cluster)
+
+    # A snapshot can be ahead of the log. For example, the node has stored the leader's snapshot of
+    # 900, and crashed while its own log still ended at 500. A snapshot holds only committed
+    # entries, so it wins (thesis section 5.1).
     configs, last_term = recovered.configs, recovered.last_term
     if snapshot is not None and not agrees(wal, snapshot):
         hard = HardState(max(hard.term, snapshot.term), hard.vote, snapshot.index)
         wal.reset(snapshot.index, snapshot.term, hard)
         configs, last_term = [], snapshot.term
         warnings.append(f"the log restarts after the snapshot of index {snapshot.index}")
+
     membership = Membership(cluster)
     if snapshot is not None and snapshot.membership:
         membership = Membership.decode(snapshot.membership)
+
     if not found.warnings:  # if some are damaged, the newest may not be the ones to keep
         warnings += _prune(settings, disk, history)
+
     # If an older copy of the log was put back, the entries after its end will now be different
     # ones. A restore must not mix them with what the history has under the same indexes.
     delete_history(disk, settings.folder, settings.nid, beyond=wal.last)
     _forget_backup(settings, disk)
+
     return RecoveredState(
         wal,
         recovered.identity,
@@ -259,12 +267,14 @@ def found_cluster(
     _set_aside(settings, disk)
     me = Member(settings.nid, settings.addr, incarnation, VOTER)
     membership = Membership(cluster, (me,), (), bootstrap, _lineage(found.snapshot))
+
     index = term = time_ms = 0
     if found.snapshot is not None:
         # Use at least index 1, so that other nodes need the snapshot and are sent it.
         index, term = max(found.snapshot.index, 1), max(found.snapshot.term, 1)
         time_ms = found.snapshot.time_ms
         _adopt_snapshot(settings, system, found.snapshot, membership, index, term)
+
     wal = _create_log(settings, disk, cluster, incarnation)
     hard = HardState(term + 1, settings.nid, index)
     if index:

@@ -147,6 +147,7 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
     log = read_log(disk, folder, nid)
     if log is None:
         raise StartError(f"{folder} holds no log of node {nid}: there is nothing to recover")
+
     found, warnings = snapshots.newest_valid(folder, nid, disk)
     newest = log.segments[-1]
     if log.end < (synced := synced_offset(folder, newest.head, disk)):
@@ -161,6 +162,7 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
             "this node was stopped because its data were wrong; recover another one if you can "
             f"({NodeFile.DIVERGED.name_for(nid)} has details; it is kept and blocks every start)"
         )
+
     identity = log.segments[0].head.identity
     file = None if found is None else SnapshotFile.of(*found)
     cluster = 0 if found is None else found.meta.cluster
@@ -189,6 +191,7 @@ def _examine(
             warnings.append(
                 f"the log holds nothing that the snapshot of index {last} does not have"
             )
+
     commit = max(base, min(log.state.commit, last))
     commands = 0
     if joins:
@@ -199,6 +202,7 @@ def _examine(
             commands += sum(header(entry.record).count for entry in run)
         if newest := reader.read(last, last + 1, 1):
             time_ms = max(time_ms, newest[0].time_ms)
+
     if not last or not membership.members:
         raise StartError(
             f"node {identity.nid} in {folder} has no data of its cluster: nothing to recover"
@@ -232,6 +236,7 @@ def plan(survivor: Survivor, cluster: int, addr: str) -> list[Membership]:
     if survivor.me is None and (other := now.get(identity.nid)) is not None:
         now = _without(now, other)  # another node that took this one's name
         steps.append(now)
+
     me = Member(identity.nid, addr, identity.incarnation, VOTER)
     members = [member for member in now.members if member.nid != me.nid]
     now = now._replace(members=tuple(sorted([*members, me])))
@@ -239,6 +244,7 @@ def plan(survivor: Survivor, cluster: int, addr: str) -> list[Membership]:
     for member in members:
         now = now.with_removed(member.nid)
         steps.append(now)
+
     before = survivor.membership._replace(cluster=cluster)
     for step in steps:
         step.check_follows(before)
@@ -281,6 +287,7 @@ def rescue(
             with contextlib.suppress(OSError):
                 _empty(disk, stage)
             raise
+
         make_folder(names.joined(folder, backup))
         disk.fsync_dir(folder)
         _write_mark(disk, folder, nid, backup)
@@ -296,6 +303,8 @@ def finish(folder: str, nid: str, disk: Disk = OS_DISK) -> str:
     stage = NodeFile.RECOVER.path(folder, nid)
     with failing("recover in", folder):
         listed = _listed(disk, folder)
+        # Old and new files can have the same names. The marker is renamed between the two steps, so
+        # that a second attempt does not move new files into the backup.
         if os.path.basename(out) in listed:
             backup = _read_mark(disk, folder, out)
             for name in sorted(listed):
@@ -305,13 +314,16 @@ def finish(folder: str, nid: str, disk: Disk = OS_DISK) -> str:
             disk.fsync_dir(folder)
             disk.rename(out, into)
             disk.fsync_dir(folder)
+
         backup = _read_mark(disk, folder, into)
         for name in sorted(_listed(disk, stage)):
             disk.rename(names.joined(stage, name), names.joined(folder, name))
         disk.fsync_dir(folder)
         disk.fsync_dir(stage)
+
         disk.unlink(into)
         disk.fsync_dir(folder)
+
     with contextlib.suppress(OSError):  # an empty folder does no harm
         os.rmdir(stage)
     return backup
@@ -345,12 +357,14 @@ def _write_log(
         disk=disk,
         segment_bytes=segment_bytes,
     )
+
     try:
         state = HardState(survivor.term, "", base)
         if base:
             wal.reset(base, base_term, state)
         if survivor.last > base:
             _copy_entries(survivor, cluster, base + 1, wal, state, disk)
+
         term, index = survivor.term + 1, survivor.last
         records = []
         for membership in plan(survivor, cluster, addr):

@@ -6,8 +6,7 @@ not interpret entries or snapshots, and the caller decides when to sync. Its rul
 - Each group is one write, directly after the previous one, into blocks that hold durable zeros. A
   crash therefore leaves a prefix of the groups, and a torn write can be told from corruption.
 - A new segment gets its name only after the current one is fully synced, and after its own first
-  group, which repeats the hard state, is durable. So only the last segment can be torn, and
-  deleting the oldest never loses a vote.
+  group is durable. So only the last segment can be torn.
 - A failed write is zeroed and synced before anything else is written there. If that fails, or any
   sync does, this process cannot write the log any more.
 - The end of each segment is reserved for groups without commands, so that a node can start and be
@@ -89,6 +88,7 @@ class Wal:
         self._incarnation = identity.incarnation
         self._disk = disk
         self._segment_bytes = segment_bytes
+
         self._lock = threading.Lock()
         self._positions = Positions(1)
         self._files: list[OpenSegment] = []  # oldest first; the last one is written
@@ -96,9 +96,11 @@ class Wal:
         self._spares = Spares(disk, folder, identity.nid, segment_bytes, self._left_bytes)
         self._old = OldFiles(disk, self._sync_folder)
         self._closed = False
+
         self._state = HardState(0, "", 0)
         self._last_term = 0
         self._start = 0
+
         self.fd = -1  # these three describe the current segment; see `_use_newest`
         self._sequence = 0
         self._limit = 0  # the segment accepts commands up to this offset
@@ -150,15 +152,19 @@ class Wal:
                 wal._close_files()
                 raise
             return wal, wal._recovered(None, True)
+
         identity = on_disk.segments[0].head.identity
         if cluster not in (0, identity.cluster) or incarnation not in (0, identity.incarnation):
             raise StorageError(
                 f"the log in {folder} is of cluster {identity.cluster}, incarnation "
                 f"{identity.incarnation}, not of {cluster}, {incarnation}"
             )
+
+        # Zeros in place of the last groups look like a shorter log. Only the manifest can tell.
         newest = on_disk.segments[-1]
         if on_disk.end < (synced := synced_offset(folder, newest.head, disk)):
             raise damaged(newest.path, on_disk.end, lost_tail(synced))
+
         wal = cls(folder, identity, disk, segment_bytes)
         try:
             wal._take_over(on_disk, start)
@@ -192,12 +198,15 @@ class Wal:
         self._positions = on_disk.positions
         self._state = on_disk.state
         self._last_term = on_disk.last_term
+
         # If the clock was set back, the random bits still distinguish two copies of this log.
         behind = on_disk.start + max(1, start % (1 << START_RANDOM_BITS))
         self._start = start if start > on_disk.start else behind
+
         self.end = self._durable = on_disk.end
         # The number of write groups is not stored, so assume that they were small.
         self._segment_groups = on_disk.end // SECTOR_BYTES
+
         file = self._files[-1]
         try:
             data = read_exactly(
@@ -207,11 +216,17 @@ class Wal:
             # Rewrite the tail, which may exist only in memory. After a failed sync the kernel still
             # returns bytes that never reached the disk, and considers them clean.
             write_all(self._disk, file.fd, data[:kept], on_disk.durable)
+
+            # Erase the torn end. If its remains lay under a later write that is torn too, the
+            # missing sectors would not be zeros, and the next start would find damage.
             write_zeros(self._disk, file.fd, on_disk.end, on_disk.durable + len(data.rstrip(b"\0")))
             self._disk.fdatasync(file.fd)
             self._disk.fsync_dir(self._folder)
         except OSError as error:
             raise failed("recover", file.path, error) from error
+
+        # The seal carries the new start number. Without it on disk, the next run could use the same
+        # number, and its batches would be taken for repeats of ours.
         self.seal()
 
     def _open_file(self, segment: Segment, writable: bool) -> OpenSegment:
@@ -268,7 +283,10 @@ class Wal:
         if self._fits(size):
             group = self._encode(state, records)
             size = len(group)
+
         if not self._fits(size):
+            # A group without commands, such as a vote, may use the reserve at the end of this
+            # segment if the disk has no space for a new one.
             is_needed = not _has_commands(records)
             last_term = self._last_term if first_index > self._positions.last else 0
             full = None
@@ -278,9 +296,12 @@ class Wal:
                 if error.errno not in FULL or self._dead or not is_needed:
                     raise
                 full = error
+
+            # A group names its own segment and offset, so encode it for where it goes now.
             group = self._encode(state, records)
             if full is not None and self.end + len(group) > self._files[-1].head.size_bytes:
                 raise full
+
         self._write(group)
         self._accept(state, records, first_index, len(group))
 
@@ -547,6 +568,7 @@ class Wal:
         self._state = state
         self.end += size
         self._segment_groups += 1
+
         offset = self.end - _TRAILER_BYTES
         for record in records:
             offset -= padded(len(record))
@@ -558,6 +580,7 @@ class Wal:
                 self._positions.put(index, self._sequence, offset)
             index = index + 1
             offset = offset + padded(len(record))
+
         if records:
             self._last_term = header(records[-1]).term
 
@@ -617,14 +640,18 @@ class Wal:
         still current, unless the log is dead.
         """
         if self._files:
-            self.sync()
+            self.sync()  # a start accepts a torn end only in the last segment
             mean_bytes = (self.end + space_bytes) // (self._segment_groups + 1)
             self._spares.has_large_writes = mean_bytes >= LARGE_GROUP_BYTES
+
         sequence = self._files[-1].head.sequence + 1 if self._files else 1
         usual = self._segment_bytes
         size_bytes = usual if self._files else min(usual, FIRST_SEGMENT_BYTES)
         least_bytes = (space_bytes + _HEAD_BYTES_MAX) * 8 // 7 + 1  # with the reserve, see `_limit`
         spare = self._spares.take(least_bytes, size_bytes, is_urgent)
+
+        # Sync before renaming. Otherwise a crash could leave a segment without its head or its
+        # first group, which a start takes for damage.
         head = Head(self._identity, sequence, first_index, last_term, spare.size_bytes)
         top = encode_head(head)
         group = encode_group(head, len(top), state, self._start, 0, records)
@@ -639,11 +666,15 @@ class Wal:
         except StorageError:
             self._spares.discard(spare)
             raise
+
         with self._lock:
             self._files.append(OpenSegment(spare.fd, path, head))
             self.end = self._durable = self._sealed = len(top) + len(group)
         self._segment_groups = 0
         self._use_newest()
+
+        # Until the name is durable, a power failure could take the whole file, with every entry
+        # that we have acknowledged from it.
         self._sync_folder()
 
     def _free_path(self, first_index: int, sequence: int) -> str:

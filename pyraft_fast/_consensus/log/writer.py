@@ -129,12 +129,14 @@ class LogWriter:
         self._on_error = on_error
         self._on_warning = on_warning
         self._loop = asyncio.get_running_loop()
+
         self._wakeup = system.make_wakeup()
         # Zeros are written ahead.
         self._wal_writer = system.make_wal_writer(self._wakeup, blank_behind=True)
         self._helper = system.make_helper(self._helped)
         self._poller.add_wakeup(self._wakeup, self._written)
         self._next_group_callback = self._start_next_group
+
         self._jobs: Queue[Job] = Queue()  # until they are reported
         self._taken = 0  # how many of them are in progress, as one group
         self._is_busy = False  # the WAL writer or the helper is at work, or is being reported
@@ -146,6 +148,7 @@ class LogWriter:
         self._usual_us = 2.0 * QUICK_US_MAX  # average write time; assume slow at first
         self._is_stopped = self._is_finished = False
         self._is_lost = False  # a job has failed
+
         self._state: HardState | None = None  # of the latest group
         self._dirty_since: float | None = None  # when the oldest unsynced group was written
         self._is_sealed = True
@@ -153,11 +156,13 @@ class LogWriter:
         self._idle_timer: asyncio.TimerHandle | None = None
         self._upkeep: Thread | None = None
         self._upkeep_not_before = 0.0
+
         self.on_full: Callable[[StorageError], StorageError | None] = _give_up
         self.on_reported: Callable[[], None] = lambda: None  # called after a group's last job
         self._is_blocked = False  # there was no room a moment ago
         self._full_timer: asyncio.TimerHandle | None = None
         self._keep_from = self._kept_from = 0  # the wanted and the actual start of the log
+
         self._syncs = Numbers()
         for _ in range(SYNC_CLASSES):
             self._syncs.append(0)
@@ -228,6 +233,7 @@ class LogWriter:
             if self._is_sync_due():
                 self._help(self._sync)
                 return
+
             self._taken, self._is_busy = 1, True
             if isinstance(job, WriteJob):
                 self._begin(job if self._jobs.size == 1 else self._gather(job))
@@ -268,6 +274,7 @@ class LogWriter:
         if data is None:
             self._help(partial(self._append, group.state, group.records, synced))
             return
+
         self._is_writing, self._is_synced = True, synced
         offset = wal.end - len(data)
         is_same_file, self._is_same_file = self._is_same_file, True

@@ -126,17 +126,20 @@ class Announcer:
         loop = asyncio.get_running_loop()
         patience = WAIT_SECONDS if self._settings.others else UNLISTED_WAIT_SECONDS
         explain_at = loop.time() + patience
+
         while self._raft.role != Role.REMOVED:
             await self._check_relocation()
             is_settled = self._raft.leader and not self._relocation.is_confined
             if is_settled or (loop.time() >= explain_at and self._explain_wait()):
                 explain_at = float("inf")
+
             me = self._raft.membership.get(self._me.nid)
             if self._is_only_voter() or (me is not None and me.role == OBSERVER):
                 self._seeks_demotion = False
             is_moved = me is None or me.addr != self._me.addr
             if self._raft.leader and not (is_moved or self._seeks_demotion):
                 is_announced = True
+
             try:
                 if self._is_alone() or not (is_announced and self._reaches_all()):
                     await self._find_members()
@@ -201,6 +204,7 @@ class Announcer:
                 "cluster of them with `pyraft-fast restore`",
             )
             return True
+
         voters = self._raft.membership.voters
         missing = [m for m in voters if m.nid != self._me.nid and not self._links.is_up(m.nid)]
         if not missing or 2 * len(missing) < len(voters):

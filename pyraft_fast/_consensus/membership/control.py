@@ -117,11 +117,13 @@ class Control:
         parse_address(addr)
         self._met(nid, addr)
         observes = observes or incarnation in self._observers
+
         known = self._raft.membership.get(nid)
         if known is None:
             await self._check_reachable(nid, addr, incarnation)
             await self._commit_change("observe" if observes else "add", nid, addr, incarnation)
         elif known.incarnation == incarnation:
+            # The same files: the node has moved, gives up its vote, or repeats its request.
             if known.addr != addr:
                 await self._check_reachable(nid, addr, incarnation)
                 await self._check_old_address(known, addr)
@@ -132,6 +134,8 @@ class Control:
             else:
                 await self._wait_for_member(nid, incarnation)
         elif known.addr == addr or args.overwrite:
+            # A new incarnation has none of the old one's votes or entries, so it cannot simply
+            # take over that one's place as a voter (thesis section 3.8).
             op = "observe" if observes else "rejoin"
             await self._commit_change(op, nid, addr, incarnation)
             self._driver.log(
@@ -183,6 +187,7 @@ class Control:
         known = self._raft.membership.get(nid)
         if known is not None:
             raise MembershipError(f"node {nid} is a member already, at {known.addr}")
+
         try:
             answer = await self._probe(addr)
             if answer.nid != nid:
@@ -194,6 +199,7 @@ class Control:
                 )
             if answer.cluster:
                 raise MembershipError(f"node {nid} at {addr} belongs to a cluster already")
+
             if observes:
                 self._observers.add(answer.incarnation)
             invitation: dict[str, object] = {"addr": self._leader_addr}
@@ -202,6 +208,7 @@ class Control:
             raise MembershipError(
                 f"node {nid} does not answer at {addr}; start it first, with -e naming a member"
             ) from error
+
         try:
             await self._wait_for_member(nid, answer.incarnation)
         finally:

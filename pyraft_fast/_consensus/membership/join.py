@@ -152,6 +152,7 @@ def decide(
     wrong = _contradiction(me, answers, given)
     if wrong:
         return ProbeDelay(wrong, True)
+
     settled = [a for a in others if a.cluster]
     clusters = {a.cluster for a in settled}
     if len(clusters) > 1:
@@ -164,6 +165,8 @@ def decide(
     if settled:
         reason = f"node {settled[0].nid} was removed from its cluster; empty its folder first"
         return ProbeDelay(reason, True)
+
+    # No node that has answered belongs to a cluster.
     if me.observes:
         return ProbeDelay("this node will have no vote, so the others must create the cluster")
     others = [a for a in others if not a.observes]
@@ -190,11 +193,15 @@ def _may_found(
         return ProbeDelay("the member list does not resolve to any address yet")
     if len(mine) < expect:
         return ProbeDelay(f"{len(mine)} of {expect} nodes are up: {', '.join(mine)}")
+
+    # Nodes agree on the smallest id only if their lists are equal. If node 1 listed {1, 2} and
+    # node 2 listed {2, 3}, each would found a cluster.
     for other in others:
         if other.listing != mine:
             theirs = ", ".join(other.listing) or "not complete yet"
             reason = f"node {other.nid}'s list ({theirs}) is not ours ({', '.join(mine)})"
             return ProbeDelay(reason, bool(other.listing) and not expect)
+
     loading = [a for a in (me, *others) if a.loads]
     # With equal backups we choose the founder as earlier releases do, or two nodes might found.
     if len(_backups_of(loading)) > 1:
@@ -204,6 +211,7 @@ def _may_found(
         how = "to `restore`" if loading[0].is_restored else "with -l"
         reason = f"different files were given {how} ({shown}); give all nodes the same, or one"
         return ProbeDelay(reason, True)
+
     founder = min(loading or [me, *others], key=lambda a: a.nid)
     if founder.nid != me.nid:
         return ProbeDelay(f"node {founder.nid} will found the cluster")
@@ -261,6 +269,7 @@ class Joiner:
             backup,
             observes=settings.observer,
         )
+
         self._ensemble = settings.others
         self._expect = settings.expect or 0
         self._overwrite_peer = settings.overwrite_peer
@@ -268,6 +277,7 @@ class Joiner:
         self._throttled_log = ThrottledLog(log, WARN_AGAIN_SECONDS)
         self._look_up = look_up
         self._auth = auth
+
         self._silent: dict[str, str] = {}  # why each silent address did not answer
         self._names: set[str] = set()  # listed names under which other nodes were found
         self._groups: set[str] = set()  # listed names behind which more nodes may appear
@@ -313,10 +323,13 @@ class Joiner:
                 if is_counted and listing and not any(a and a.cluster for a in answers.values()):
                     raise refusal
                 is_counted = False
+
+            # The others cannot found a cluster until we show them our list.
             delay = self._unlisted_loader(answers) if is_counted and listing else None
             names, shown = tuple(sorted(self._names)), listing if is_counted and not delay else ()
             self._me = structs.replace(self._me, listing=shown, names=names)
             self._compare_backups(answers)
+
             verdict = delay or decide(self._me, answers, given, self._expect, groups)
             if isinstance(verdict, Bootstrap):
                 # Unlike `listing`, this includes observers, which may have been restored too.
@@ -332,6 +345,7 @@ class Joiner:
                 if not reason:
                     return verdict
                 verdict = ProbeDelay(reason)
+
             level = logging.WARNING if verdict.is_wrong else logging.INFO
             why = self._why([at for at, a in answers.items() if a is None])
             self._throttled_log.log(
@@ -354,6 +368,7 @@ class Joiner:
     async def _ask_entry(self, nid: str, text: str) -> dict[str, ProbeReply | None]:
         if nid == self._me.nid or text == self._me.addr:
             return {text: self._me}
+
         try:
             addresses = await self._look_up(text)
         except Unreachable as error:
@@ -362,6 +377,7 @@ class Joiner:
         replies = await asyncio.gather(*(self._probe(address, text) for address in addresses))
         if nid:  # an entry with an id is one node, however many addresses it has
             return {text: next((answer for answer in replies if answer is not None), None)}
+
         # A machine may have both an IPv4 and an IPv6 address, and listen on only one.
         families = {
             ":" in at.host for at, a in zip(addresses, replies, strict=True) if a is not None

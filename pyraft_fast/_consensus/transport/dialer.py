@@ -171,6 +171,7 @@ async def ask(
         raise Unanswered(f"{address.peer} did not answer within {seconds} s") from error
     finally:
         transport.abort()
+
     if isinstance(header, Exception):
         raise header
     response = convert(header, Response, "a response")

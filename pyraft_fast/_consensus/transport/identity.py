@@ -134,6 +134,7 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
             f"node {caller.nid} runs a release before 0.5, so node {me.nid} cannot work with it: "
             "upgrade all nodes to 0.5 first, or stop them all and start them with this release",
         )
+
     if hello.to_nid != me.nid:
         return Refusal(REFUSED_NODE, f"at {me.addr} there is node {me.nid}")
     if caller.incarnation in removed:

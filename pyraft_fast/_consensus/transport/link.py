@@ -117,6 +117,7 @@ class PeerLink:
             addresses = list(dict.fromkeys([*self.hints, self.target.addr]))
             address = self._dialled = addresses[attempt % len(addresses)]
             attempt += 1
+
             try:
                 began = loop.time()
                 if await self._dial(address):
@@ -131,6 +132,7 @@ class PeerLink:
                 continue
             except (Unreachable, ProtocolError) as error:
                 self._trouble.log(logging.INFO, f"no link to {self.target.nid}: {error}")
+
             self._kick.clear()
             pause = backoff * self._rng.uniform(0.5, 1.5)
             backoff = min(backoff * 2, BACKOFF_SECONDS_MAX)

@@ -165,6 +165,7 @@ class SnapshotSender:
         """
         if nid in self._transfers:
             return
+
         with failing("open", snapshot.path):
             fd = self._disk.open(snapshot.path)
         try:
@@ -172,6 +173,7 @@ class SnapshotSender:
         except OSError as error:
             self._disk.close(fd)
             raise failed("read", snapshot.path, error) from error
+
         offer = SnapshotOffer(
             snapshot.index, snapshot.term, snapshot.time_ms, size_bytes, snapshot.membership
         )
@@ -212,6 +214,7 @@ class SnapshotSender:
         transfer = self._transfers.get(nid)
         if transfer is None or (ack.index, ack.term) != transfer.offer.place:
             return
+
         transfer.last_contact = asyncio.get_running_loop().time()
         if state == "done":
             self._end(nid, True, "done")
@@ -251,11 +254,13 @@ class SnapshotSender:
             return
         if chunk.cancelled():
             return
+
         error = chunk.exception()
         if error is not None:
             self._end(transfer.nid, False, str(error))
             self._on_damage(transfer.path, error)
             return
+
         offset, data = chunk.result()
         if offset == transfer.sent and transfer.acked >= 0:
             header = asdict(SnapshotChunk(*transfer.offer.place, offset, _entry.crc32c(data)))
@@ -425,6 +430,7 @@ class SnapshotReceiver:
         if self._has(offer):  # it was verified while this offer waited
             self._acknowledge(nid, offer, offer.total_bytes, "done")
             return
+
         loop = asyncio.get_running_loop()
         if self._partial is None or self._offer is None or self._offer.key != offer.key:
             self._forget()
@@ -443,6 +449,7 @@ class SnapshotReceiver:
                 f"receiving the snapshot of index {offer.index} ({offer.total_bytes} bytes) "
                 f"from {nid}",
             )
+
         self._offer, self._unfit_index = offer, 0
         title = f"receiving a snapshot from node {nid}"
         self._progress = TransferProgress(title, offer.total_bytes, self._host.log)
