@@ -65,6 +65,7 @@ def _log_lines(path: str, disk: Disk) -> Iterator[str]:
     except StorageError as error:
         yield f"DAMAGED at 0: {error}"
         return
+
     identity = head.identity
     yield (
         f"log of node {identity.nid!r}, cluster {identity.cluster}, incarnation "
@@ -73,6 +74,7 @@ def _log_lines(path: str, disk: Disk) -> Iterator[str]:
     )
     if len(data) != head.size_bytes:
         yield f"DAMAGED: the file has {len(data)} bytes"
+
     while (group := parse_group(data, head, offset)) is not None:
         if isinstance(group, BrokenGroup):
             claim = claims_beyond(data, head, offset)

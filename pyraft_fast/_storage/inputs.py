@@ -65,6 +65,7 @@ def unpacked(name: str) -> Iterator[str]:
     if is_stdin and os.isatty(0):
         raise StorageError("standard input is a terminal; name a file, or use a pipe")
     name = "standard input" if is_stdin else name
+
     with ExitStack() as stack:
         try:
             file: IO[bytes] = stack.enter_context(open(os.dup(0) if is_stdin else name, "rb"))
@@ -78,9 +79,11 @@ def unpacked(name: str) -> Iterator[str]:
             raise DamagedFile(f"{name} is a damaged gzip file: {error}") from None
         except OSError as error:
             raise StorageError(f"cannot read {redacted(name)}: {error.strerror}") from None
+
         for kind, (offset, signature) in ARCHIVES.items():
             if top.startswith(signature, offset):
                 raise StorageError(f"{name} is a {kind} archive; unpack it first")
+
         path = f"{DESCRIPTORS}/{file.fileno()}"
         try:
             yield path

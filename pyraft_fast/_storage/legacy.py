@@ -67,6 +67,7 @@ def parse(text: str) -> LegacySnapshot:
     except (MemoryError, RecursionError, TypeError) as error:
         reason = "nested too deep" if not isinstance(error, TypeError) else str(error)
         raise StorageError(f"not a snapshot of pyraft: {reason}") from error
+
     if not isinstance(data, dict):
         raise StorageError(f"not a snapshot of pyraft: a {type(data).__name__}, not a dict")
     meta = data.pop(META_KEY, {})
@@ -75,6 +76,7 @@ def parse(text: str) -> LegacySnapshot:
         raise StorageError(f"not a snapshot of pyraft: {META_KEY} is a {type(meta).__name__}")
     if not isinstance(ttl, dict):
         raise StorageError(f"not a snapshot of pyraft: {TTL_KEY} is a {type(ttl).__name__}")
+
     deadlines: dict[Any, float] = {}
     for key, deadline in ttl.items():
         if isinstance(deadline, bool) or not isinstance(deadline, (int, float)):

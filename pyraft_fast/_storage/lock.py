@@ -46,6 +46,7 @@ def lock_folder(
         raise StartError(f"cannot open {path}: {error.strerror}") from None
     except OSError as error:
         raise StartError(f"cannot open {path}: {error.strerror}") from None
+
     deadline = time.monotonic() + seconds
     while True:
         try:
@@ -64,6 +65,7 @@ def lock_folder(
                     f"folder {folder} is in use by node {nid} in {who}; {advice}"
                 ) from None
         time.sleep(LOCK_POLL_SECONDS)
+
     if not traceless:
         record_holder(fd)
     return fd

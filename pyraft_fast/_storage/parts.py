@@ -70,6 +70,7 @@ class PartJoiner:
                 self.end()
                 yield item
                 continue
+
             if len(item) == 4 and not self.waits:
                 key, code, packed, deadline_ms = item
                 raw_depth = self._raw_depths.get(code, NO_DEPTH)
@@ -81,6 +82,7 @@ class PartJoiner:
                 whole = hashable(key), code, packed, deadline_ms
             else:
                 whole = self.add(item)
+
             if whole is None:
                 yield None
             else:

@@ -71,6 +71,7 @@ def _read_run(
     length = header(data, 0).length if len(data) >= HEADER_SIZE else 0
     if len(data) < length and (anyhow or length <= bytes_max):
         data = _pread(disk, file, length, begin)
+
     found: list[Entry] = []
     for index in range(lo, hi):
         at_sequence, offset = positions.locate(index)
@@ -82,6 +83,7 @@ def _read_run(
             break
         if found and at + length > len(data):
             break
+
         if not verify(data, at) or header(data, at).index != index:
             raise damaged(file.path, offset, f"entry {index} is corrupt")
         bytes_max -= length

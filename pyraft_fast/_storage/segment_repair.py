@@ -32,10 +32,12 @@ def rewrite(disk: Disk, folder: str, file: OpenSegment) -> OpenSegment:
     try:
         if disk.size(file.fd) != file.head.size_bytes:
             raise DamagedFile(f"another program has truncated or overwritten {file.path}")
+
         fd = disk.create(temporary)
         for offset in range(0, file.head.size_bytes, MIB):
             write_all(disk, fd, read_exactly(disk, file.fd, MIB, offset), offset)
         disk.fdatasync(fd)
+
         with contextlib.suppress(FileNotFoundError):
             disk.rename(file.path, file.path + names.KEPT)
         disk.rename(temporary, file.path)

@@ -11,7 +11,21 @@ Reading is repeatable and writes nothing. The caller is told what to truncate.
 
 Only the end of the last segment can be torn, because a segment is fully synced before the next one
 gets its name. Any other change raises `DamagedFile`. A node that has lost a vote or an acknowledged
-entry must not rejoin, since the others still rely on it.
+entry must not rejoin, since the others still rely on it (thesis section 3.8).
+
+A bad checksum at the end does not prove that a write was torn. Say group B was written to three
+sectors. Below, 0 is a sector of zeros, and x is one with other wrong bytes:
+
+    on disk                         verdict
+    A │ B 0 B │ 0                   torn: one sector never arrived, so the log ends after A
+    A │ B x B │ 0                   damaged: a crash leaves the old zeros, and no other bytes
+    A │ B 0 B │ C, "B was synced"   damaged: B was complete once, and may have been acknowledged
+    A │ B 0 B │ C, "A was synced"   torn: B and C were both unsynced, so the log ends after A
+    A │ 0 0 0 │ 0                   the log ends after A
+
+In every row that ends the log after A, `Wal.open` also asks the `manifest`. If that knows that B
+was synced, the log is damaged after all. `write_groups` explains how zeros in the data are kept
+from looking like a missing sector.
 """
 
 from __future__ import annotations
@@ -186,6 +200,7 @@ def find_segments(disk: Disk, folder: str, nid: str, is_strict: bool = True) -> 
         except DamagedFile:
             if is_strict:
                 raise
+
     found.sort(key=lambda segment: segment.head.sequence)
     for older, newer in pairwise(found):
         step = newer.head.sequence - older.head.sequence
@@ -197,6 +212,7 @@ def find_segments(disk: Disk, folder: str, nid: str, is_strict: bool = True) -> 
             raise damaged(newer.path, 0, reason)
         if newer.head.identity != older.head.identity:
             raise damaged(newer.path, 0, f"it belongs to another log than {older.path}")
+
     if found and (other := found[-1].head.identity.nid) != nid:
         raise StorageError(
             f"{found[-1].path} belongs to the log of node {other} but was renamed. Files of one "
@@ -290,6 +306,7 @@ class _Replay:
         if self._is_bare:
             self.positions.restart(segment.head.first_index)
             self.last_term = segment.head.last_term
+
         while (group := parse_group(data, segment.head, self.end)) is not None:
             if isinstance(group, BrokenGroup):
                 self.torn = self._judge(data, segment, group, last)
@@ -298,11 +315,12 @@ class _Replay:
             self.end = group.end
             # The first group was synced before the file had its name.
             self.durable = max(group.durable_offset, self.durable or group.end)
+
         if self.end == segment.begin:
             raise damaged(segment.path, segment.begin, "its first group is missing")
 
     def _judge(self, data: bytes, segment: Segment, broken: BrokenGroup, last: bool) -> TornTail:
-        """Return Torn if an interrupted write explains a bad group, or raise DamagedFile."""
+        """Return the tail if an interrupted write explains a bad group, or raise DamagedFile."""
         if not last:
             reason = f"{broken.reason}, and the log continues in a newer file"
         elif broken.offset == segment.begin:
@@ -331,6 +349,7 @@ class _Replay:
     def _entry(self, data: bytes, segment: Segment, offset: int, found: Header) -> None:
         if self._is_bare and self._was_to_replace(segment.head, found.index):
             self.positions.restart(found.index)
+
         last = self.positions.last
         if found.index > last + 1:
             raise damaged(segment.path, offset, f"entry {found.index} follows entry {last}")
@@ -338,6 +357,7 @@ class _Replay:
             raise damaged(
                 segment.path, offset, f"entry {found.index} replaces one that was committed"
             )
+
         self.positions.put(found.index, segment.head.sequence, offset)
         while self.configs and self.configs[-1].index >= found.index:
             self.configs.pop()

@@ -433,6 +433,7 @@ class PartialSnapshot:
         self._disk = disk
         name = names.partial_name(nid, index, term, total_bytes)
         self._path = names.joined(folder, name)
+
         with failing("receive", self._path):
             known = names.partials(disk.listdir(folder), nid)
             for other in known:
@@ -442,6 +443,7 @@ class PartialSnapshot:
             self._fd = disk.open(self._path, writable=True) if exists else disk.create(self._path)
             self.offset = disk.size(self._fd)  # how many bytes have arrived
             free_bytes = disk.free_bytes(folder)
+
         if free_bytes < total_bytes - self.offset:  # do not use up the log's space
             self.close()
             raise StorageError(
@@ -485,6 +487,7 @@ class PartialSnapshot:
             if isinstance(error, OSError):
                 raise failed("sync", self._path, error) from error
             raise
+
         # Name the file after the time of its data, not of its arrival.
         path = snapshot_path(self._folder, self._nid, meta.time_ms // 1000, self.index)
         with failing("keep", self._path):

@@ -133,10 +133,12 @@ class Spares:
                 self._ready = None
             else:
                 ready = None
+
         if ready is not None:
             if self._is_in_place(ready):
                 return ready
             self.discard(ready)
+
         size_bytes = _whole_blocks(max(least_bytes, self.usual(size_bytes)))
         return self._make(size_bytes, size_bytes, 0 if is_urgent else self._leave_bytes())
 
@@ -172,12 +174,14 @@ class Spares:
             reason = os.strerror(errno.ENOSPC)
             text = f"cannot make a file of {size_bytes} bytes in {self._folder}: {reason}"
             raise StorageError(text, errno.ENOSPC)
+
         with self._lock:
             self._made += 1
             name = names.temporary_segment_name(self._nid, self._made)
         path = names.joined(self._folder, name)
         with failing("make", path):
             fd = self._disk.create(path)
+
         spare = Spare(fd, path, size_bytes)
         try:
             if self.has_large_writes and self._reserve(spare):

@@ -153,6 +153,7 @@ def decode_head(data: bytes) -> tuple[Head, int]:
     found = header(data, 0)
     if found.kind != KIND_SEGMENT:
         raise StorageError("it does not begin with a segment record")
+
     try:
         values: Any = serialization.unpackb(data[HEADER_SIZE : found.length])
         if values["magic"] != MAGIC:
@@ -202,10 +203,13 @@ def parse_group(data: bytes, head: Head, offset: int) -> WriteGroup | BrokenGrou
         return (
             None if not any(data[offset:]) else BrokenGroup(offset, "no room for a record", False)
         )
+
+    # Sectors reach the disk in any order, so a later one may have arrived without the first.
     if not any(data[offset : offset + HEADER_SIZE]):
         if data.count(0, offset) == len(data) - offset:
             return None
         return BrokenGroup(offset, "a zeroed header is followed by data", True)
+
     state = _parse_state(data, head, offset)
     if isinstance(state, BrokenGroup):
         return state
@@ -213,17 +217,21 @@ def parse_group(data: bytes, head: Head, offset: int) -> WriteGroup | BrokenGrou
     end = state.end
     if end > len(data):
         return BrokenGroup(offset, "the group is longer than the file", False)
+
     records = list(_walk(data, begin, end - ALIGN_BYTES))
     count = header(data, offset).count
     behind = records[-1][0] + padded(records[-1][1].length) if records else begin
     if len(records) == count and behind + ALIGN_BYTES == end and data[behind:end] == TRAILER:
         return WriteGroup(offset, end, state.state, state.start, state.durable_offset, records)
+
     reason = f"record {len(records) + 1} of {count} in the group is incomplete or corrupt"
     return BrokenGroup(offset, reason, _has_blank_part(data, begin, end, state.blanks))
 
 
 def claims_beyond(data: bytes, head: Head, offset: int) -> int | None:
     """Find a later STATE record that proves that the bytes at `offset` were once durable."""
+    # The broken group may have lost its length, so we cannot step to the next one. We search for
+    # the mark instead, and `_parse_state` rejects any copy of it in a user's value.
     hit = data.find(_STATE_MARK, offset)
     while hit >= 0:
         at = hit + len(_STATE_MARK) - HEADER_SIZE
