@@ -1,38 +1,27 @@
 """How Python code calls a node, whether that runs in the same process or in another one.
 
-A *machine* is a user's class whose fields are replicated. `node[Orders].add("pen", 3)` looks like a
-method call, but it becomes a command: a list of *words*, which are a name and its arguments. The
-caller should get the same value or exception wherever the node is. And if an answer is lost, the
-call must be retried without adding the order twice.
+`node[Orders].add("pen", 3)` looks like a method call, but it becomes a command. The caller should
+get the same value or exception wherever the node is. And if an answer is lost, the call must be
+retried without adding the order twice.
 
     node[Orders].add(...) ─► methods ─► program ─┬─► the serving thread of this process
                                                  └─► node_connections ─► the process with the node
     client[Orders].add(...) ─► methods ─► pyraft_fast.client ─► a member's client port
 
-The *program* is the user's code that has made the node. Under a web server, it runs in several
-processes, the *workers*, which share one node (`_server.relay`). A *handler* is a function that
-implements a command. A call is *plain* if it has no timeout, unlike those of `node.retrying(5)`.
+Under a web server, the user's program runs in several processes, the *workers*, which share one
+node (`_server.relay`). A call is *plain* if it has no timeout, unlike those of `node.retrying(5)`.
 
-More terms
-----------
-- The *serving thread* is the node's thread that executes commands.
-- A *target* is a number that selects a table of handlers. The main table is 0. Futures call this
-  number `worker_offset`, and their words `cmd`, as in pyraft, the library whose API we keep.
-- A *read level*, such as "linearizable" or "local", says how stale a read may be.
-- A machine's *shape* describes its class: its fields, and a `Method` for each command.
-- A *blocking command*, such as BLPOP, waits on the node until there is something to return. Its
-  flag is `waits`. The flag `blocks` is about the caller, whose thread will wait for the answer.
-- A future is *paused* when the last wait for it has timed out or was interrupted, until somebody
-  asks again. Meanwhile its blocking command takes no item, since the caller may be gone. It is
-  *abandoned* when the caller has cancelled it for good. `a.depend_on(b)` passes both states to `b`.
-- An `Answer` wraps a future, and decodes its value to the method's return type.
-- `Unavailable` errors blame the cluster, and not the command. Among them, `Uncertain` means that
-  the command may have run, and those in `SURELY_NOT`, such as TryAgain, that it has not.
+Two flags have similar names. `waits` marks a blocking command, such as BLPOP, which waits on the
+node. `blocks` is about the caller, whose thread will wait for the answer.
+
+A future is *paused* when the last wait for it has timed out or was interrupted, until somebody asks
+again. Meanwhile its blocking command takes no item, since the caller may be gone. It is *abandoned*
+when the caller has cancelled it for good.
 
 Invariants
 ----------
-- A retried write takes effect at most once. All its *attempts* carry the same session and number,
-  in a prefix called the *envelope*: `RAFT.ONCE session number deadline`.
+- A retried write takes effect at most once, since all its attempts carry the same session and
+  number in their envelope.
 - A write fails with "it did not happen" only if no attempt can have taken effect. If one may
   have, the caller gets Uncertain.
 - A forked child never uses its parent's sessions, or sends its parent's calls.

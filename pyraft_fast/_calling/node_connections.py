@@ -16,15 +16,8 @@ its thread would wake every POLL_SECONDS.
 Any thread may read any connection. So a call is answered even if its event loop has ended or is
 blocked: by a thread that waits for it, or else by a periodic sweep in the relay loop.
 
-`ProgramSender` passes each attempt to `NodeConnections.send`. A *message* is a list that begins
-with its type and the attempt's number, and a *frame* is several messages in one write. The node
-answers in any order, with [type, number, data].
-
-While an attempt is in flight, `call.transport` is its connection. Through that, the future calls
-`wait_for` when a thread waits for it, and `interest_changed` when it is paused, resumed or
-abandoned. We end the attempt with `call.finish`, or with `call.failed`, which may retry. Both clear
-`transport`. `is_lost` tells `failed` that the command may have run. `has_no_node` tells it that
-another worker may be about to take the node over, so that even a plain call is worth a retry.
+`ProgramSender` passes each attempt to `NodeConnections.send`, and `worker_frames` describes the
+messages. While an attempt is in flight, its connection is the call's `transport` (see `pending`).
 """
 
 from __future__ import annotations

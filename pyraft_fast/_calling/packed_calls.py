@@ -6,7 +6,7 @@ dataclasses. So our client packs them with msgpack, which keeps their types.
 After `CLIENT SETINFO CALLS PACKED`, a command is the name of a machine's command and one msgpack
 string with its arguments, optionally inside RAFT.ONCE and followed by an OpenTelemetry
 `traceparent`. A reply is one msgpack string, or an error. Once it is unpacked, a call passes the
-*gate* (`_commands.gate`), which checks each command of any client before it may run.
+gate like any other command.
 """
 
 from __future__ import annotations

@@ -13,9 +13,9 @@ answered: a long backlog only delays it, but an outage fails it. Reads have a qu
 Blocking commands bypass the queues, since they could hold their places forever. No timer watches
 them either: their deadline is checked only after an attempt has failed.
 
-`finish` releases a call's session and its place among those in flight, and answers the caller.
-`set` only answers the caller. The first answer stands, so a `finish` after a timeout just cleans
-up.
+Each attempt must end in the call's `finish` or `failed`, or its session is never released. `finish`
+releases the session and the place among those in flight, and answers the caller. `set` only answers
+the caller. The first answer stands, so a `finish` after a timeout just cleans up.
 
 Only one thread at a time works on a call's attempts. Its timeout may strike in any thread.
 """
@@ -61,7 +61,7 @@ class PendingCall(Future):
     def __init__(self, sender: Sender, operation: Operation, target: int = 0) -> None:
         Future.__init__(self, operation.words, target)
         self.operation = operation
-        self.transport: CallTransport | None = None
+        self.transport: CallTransport | None = None  # set while an attempt is in flight
         self.number = 0  # the id of the current attempt on its connection
         self.queue: SendQueue | None = None  # where the call waits, or holds a place
         self._sender = sender

@@ -11,13 +11,8 @@ attempt asks `calls.elsewhere()` again.
     retry     any other command, from `node.retrying(5).call(...)`
     request   the second half of `retry`; the engine also uses it if the node is in another process
 
-A `ProgramCall` goes through `_start` to `_attempt`. The base class, `Sender`, limits the calls in
-flight: if `admit` returns False, the call is queued, and comes back later through `send`.
-
-Each attempt must end in `call.finish`, with the final answer, or in `call.failed`, which finishes
-the call or retries it through `send_later`. Its flag `has_no_node` says that no process is ready to
-run the node, in which case even a plain call is retried for a few seconds. `call.may_send` returns
-False if the call has timed out or was cancelled, and has then finished it.
+A `ProgramCall` goes through `_start` to `_attempt`. The base classes in `pending` limit the calls
+in flight, and set the rules for ending an attempt.
 """
 
 from __future__ import annotations

@@ -4,9 +4,8 @@ A report or a script can then read all of a machine's data without keeping a nod
 
     with open_snapshot("backup.snap", Orders) as orders: ...
 
-No node is started. We load the machine's *stores*, the key-value maps that hold its fields, from
-the file. The *catalog*, a store of its own, says which version of each machine wrote them. If the
-caller's class is newer, we migrate the copy in memory. The file never changes.
+No node is started. We load the machine's stores from the file, and the catalog says which version
+wrote them. If the caller's class is newer, we migrate the copy in memory. The file never changes.
 """
 
 from __future__ import annotations
@@ -133,8 +132,7 @@ def read_stores(path: str, is_wanted: Callable[[str], bool]) -> Store:
             if count % PROGRESS_ITEMS == PROGRESS_ITEMS - 1:
                 progress.show(f"loading: {count + 1:,} items", count, meta.keys)
 
-    # The agreement has the cluster's *level*: the version of pyraft-fast's rules that its nodes had
-    # agreed to follow. We must read the data by the same rules.
+    # We must read the data by the rules of the level that the cluster had agreed on.
     if meta.agreement:
         main.agree(read_agreement(meta.agreement))
     main.moments.load(meta.moment_us)

@@ -10,10 +10,8 @@ must mean the same in all four, so each is declared once, with the rule that che
     syntax.py      splits a file like redis.conf into *directives*, one for each line
     files/         turns directives into settings, and finds a node's id in its folder
 
-A node is two processes. The *serving* process runs the user's program and serves clients, and its
-child, the *consensus* process, runs Raft. The node *advertises* one address, at which clients reach
-it. Other nodes, its *peers*, use the next higher port. A cluster may spread its keys over several
-Raft *groups*. pyraft is the library whose programs and flags we accept.
+A node *advertises* one address, at which clients reach it. Other nodes, its *peers*, use the next
+higher port.
 
 Settings are read in the thread that makes the node. CONFIG SET later changes the same object, and
 the consensus process gets a copy when it starts.

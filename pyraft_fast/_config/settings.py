@@ -4,10 +4,6 @@ Each field of `Settings` is also an argument of `RaftNode`. Its `Setting` gives 
 name in CONFIG. The command line, CONFIG and the tables in docs/settings.md are generated from
 these, and the consensus process gets the same values. So a value is checked by the same rule
 wherever it comes from.
-
-A *handler* is a function that the user's program registers as a command, and a *machine* is a class
-of that program with replicated fields. *Digests* are hashes of what commands have changed, which
-nodes compare to notice that their data differ.
 """
 # Annotations are not postponed here, so that help(RaftNode) shows types rather than strings.
 

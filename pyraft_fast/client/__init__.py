@@ -12,27 +12,17 @@ The way of a command
 --------------------
 1. The client looks up the command's *kind*: whether it reads, writes or may block.
 2. A `ClusterOperation` stands for the command through all its attempts, and chooses a member for
-   each. Any member will do. A sharded cluster consists of several Raft clusters, called *groups*,
-   and there it must be a member of the group that owns the key's hash slot.
+   each. Any member will do, but in a sharded cluster it must belong to the group that owns the
+   key's hash slot. All machines live in group 0.
 3. The client reuses or opens a connection. A new one begins with a *handshake*, which logs in,
    checks that the node belongs to the right cluster, and fetches the members and the time.
 4. The operation encodes the request, and decides whether the reply is final.
 
-A *call* is a command of a machine (a user's replicated class), made through `client[Orders]`. Calls
-are *packed*: their arguments and answers travel as msgpack, which keeps their types. A connection
-carries either packed calls or ordinary commands, never both.
+Calls to machines are *packed*: their arguments and answers travel as msgpack, which keeps their
+types. A connection carries either packed calls or ordinary commands, never both.
 
-More terms
-----------
-- A command is a list of *words*: its name and its arguments.
-- In a kind, `waits` marks a blocking command such as BLPOP, and `method` is set only for a call.
-- The *given* addresses come from the program, and the *learned* ones from handshakes.
-- A node *serves* if it has a leader and can answer commands.
-- `timeout` limits a command with all its attempts. `silence` limits the wait for one node.
-- A `ClusterState` holds the members and the clock of one group, or of a cluster without groups.
-  Connections are kept by `PoolKey`: that state, and whether they are for calls.
-- A `KnownCluster` is the identity of a cluster. A restore from a backup makes a new identity.
-- In a sharded cluster, all machines live in group 0.
+`timeout` limits a command with all its attempts, and `silence` limits the wait for one node. A node
+*serves* if it has a leader and can answer commands.
 
 Modules
 -------

@@ -5,9 +5,6 @@ whole cluster was replaced by a restore. To find out, we take a *census*: we ask
 the identity of their node. The rules in `_binding` then decide from the answers.
 
 Everything here blocks, so the asyncio client calls it in a thread.
-
-`state.binding.cluster` is the client's cluster. A *new* client has not chosen one, so its `ids` are
-empty.
 """
 
 from __future__ import annotations

@@ -11,16 +11,8 @@ future, `ClientCall`, that callbacks drive. A command gets a task only to connec
              ^                               '------> call.failed --> a pause --.
              '------------------------------------------------------------------'
 
-The base classes, in `_calling.pending`, keep the timeouts and limit the commands in flight. Each
-attempt must end in one of these methods of its call, or the call's session is never released:
-
-- `finish` gives the caller an answer or a final error.
-- `failed` either finishes the call, or schedules another `send`. With `is_lost`, the request was
-  sent and got no reply, so it may have run.
-
-Two checks come just before sending. `call.may_send` returns False if the call has timed out or was
-cancelled, and has then called `finish` itself. `operation.enter` raises Uncertain if the client has
-changed clusters since an attempt that may have run, because the new cluster could run it again.
+The base classes, in `_calling.pending`, keep the timeouts and limit the commands in flight. They
+also set the rules for ending an attempt.
 
 In this module, a variable named `call` is the future of any command, not only of a machine's.
 """

@@ -17,20 +17,6 @@ For each new connection, a client sends `handshake`, and passes the replies firs
 that returns None, the node is unverified, and the client must call `_census.investigate`. Last
 comes `finish_handshake`. The client may use the connection only if none of the three raises.
 
-Three objects from other modules hold parts of the state:
-
-- `binding.cluster` is the `KnownCluster` to which the client belongs. Its `ids` are empty until
-  `binding.begin` chooses a cluster, and then hold that cluster's id. That id changes when the
-  cluster gets or loses its groups, but that of group 0 stays. So `recognizes` accepts a node whose
-  cluster id or group id it knows. Other nodes are rejected, unless `investigate` finds that their
-  cluster has replaced ours, as when all given addresses that answer lead to a recovered node. The
-  client then gets a new `KnownCluster`. `_binding` has the full rules.
-- `map` knows the members of each group, and the owner of each slot. For a group in `stale_groups`,
-  `group_of` returns None until a handshake has fetched the map again.
-- `clock` converts our time to the cluster's, because the cluster checks a write's deadline by its
-  own clock. A session caches the converted deadline in `until_ms`. Setting that to 0 makes the next
-  attempt convert it again.
-
 In a sharded cluster, each group has its own members and clock, and so its own `ClusterState`. These
 are shallow copies of the client's main one, and share its sessions, map and binding. A redirected
 write keeps its session and number, because the cluster moves those along with the slot.

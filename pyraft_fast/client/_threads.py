@@ -8,9 +8,7 @@ A connection goes back to the pool only once its reply has been read. If an atte
 other way, we close the connection, or the next command could get the late reply to this one.
 
 `_run` drives one command. It repeats `_attempt`, which does the I/O, and leaves the decisions to a
-`ClusterOperation`: `route` chooses the group, `frame` encodes the request, and `read` decodes the
-reply. After an error, `pause_after` moves on to the next member and returns the time to sleep, or
-raises if the error is final. `BaseClient.__init__` creates `_cluster`, and then calls `_set_up`.
+`ClusterOperation`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Encodes the arguments of a call to a machine, so that they arrive with their types.
 
-A command is a list of *words*: its name and its arguments. In RESP each word is a string, so 5 and
-"5" look the same. We therefore pack all arguments of a call into one msgpack string.
+In RESP each word is a string, so 5 and "5" look the same. We therefore pack all arguments of a call
+into one msgpack string.
 
 A node of release 0.6 cannot unpack that, and most of this module is the fallback for it. Such a
 node takes text and JSON, as from any Redis client, and parses them by the parameter's annotation.
@@ -12,10 +12,8 @@ the node would, and refuse the call rather than let it store something else.
     packed        for each attempt on a connection that carries packed calls
     written       for each attempt on any other connection; the remaining functions help it
 
-A `Method` describes a machine's command, and has a `Parameter` for each argument. `parameter.read`
-decodes a word as a node does, and raises CommandError if it does not fit. `parameter.form` is the
-codec for the annotated type. The proxy has already used it to turn objects such as dataclasses and
-times into dicts, lists and scalars, so we see only those.
+The proxy has already turned objects such as dataclasses and times into dicts, lists and scalars, so
+we see only those.
 """
 
 from __future__ import annotations

@@ -5,31 +5,13 @@
         assert orders.add("a", "pen", 3)
 
 Real nodes need ports, processes and real time, and mocks would hide the mistakes that matter. So a
-test cluster runs the real code that serves commands, and replaces only Raft and the event loop. A
-*program* is the user's code: its machines (replicated classes) and handlers (plain functions). A
-command is a list of *words*: its name and its arguments.
-
-More terms
-----------
-- A *replica* is the server side of one node. Its `shard` holds the data and applies the log. The
-  node's *engine* hands the program's calls to it.
-- The *timeline* is the one event loop that all nodes share. Its clock is simulated.
-- The `Group` stands in for Raft: it has the log and knows the leader. It is unrelated to sharding.
-- The `History` records each run of a handler, and collects the runs that differ from the first.
-- A `Checkpoint` is a state from which a node starts: a snapshot, or by default the empty state.
-- A *migration* converts a machine's stored data for a new version of its class.
-- A *store* is a map of keys to values: a Redis database, or a part of a machine's state.
-- A machine's *shape* describes its class: its fields, and a `Method` for each command.
-- The *change feed* delivers the changes of machines to the readers of `node.changes`.
-- A *blocking* command, such as BLPOP, waits until a write gives it something to return.
-- A command's *target*, or `worker_offset`, selects its table of handlers and its database. pyraft,
-  whose API we keep, calls such a table a `Worker`.
+test cluster runs the real code that serves commands, and replaces only Raft and the event loop.
 
 Running commands
 ----------------
 - `plugin`, `_cluster`: the pytest fixture, and the `Cluster` that it provides
 - `_programs`: the machines and handlers under test
-- `_replica`: the inside of one node
+- `_replica`: the inside of one node, which holds the data and applies the log
 - `_nodes`, `_replies`: that node and its futures, as the program sees them
 - `_consensus`, `_entries`: one shared log and a chosen leader, in place of Raft
 - `_timeline`: the event loop of all nodes, with a simulated clock

@@ -14,9 +14,8 @@ There are three ways to run the loop:
     _step     moves the clock to the next ordinary timer or expiry, and then calls `_settle`
 
 A command goes to the leader's engine, which calls back into `run` and gets a `Reply`. When the test
-waits for that future, it calls `wait_for` (from `get`) or `run_until_blocked` (from `await`). Both
-take steps, and look at `Reply.blocked_until()`. That is None unless the command is blocked, and
-then the time at which it gives up, which may be infinity.
+waits for that future, it calls `wait_for` (from `get`) or `run_until_blocked` (from `await`), both
+of which take steps.
 
 `__tracebackhide__` tells pytest to leave a function out of the tracebacks that it prints.
 """

@@ -10,10 +10,8 @@ entries until it is back. So logs never diverge, and there is nothing to vote on
 Events reach a node through the timeline, never by a direct call. As with a real consensus process,
 a node therefore gets no answer while it is still making the request.
 
-A batch is identified by its *session*: the sender's incarnation, how often that node has started,
-and the batch's number. A batch with calls to machines first goes to the leader as a
-`BatchToExecute`. The leader's *write pipeline* runs the calls, and passes their results on to the
-log as an `ExecutedBatch`.
+A batch with calls to machines first goes to the leader as a `BatchToExecute`. The leader's pipeline
+runs the calls, and passes their results on to the log as an `ExecutedBatch`.
 """
 
 from __future__ import annotations

@@ -119,10 +119,9 @@ class Recorder:
 
     def watch(self, command: BoundCommand) -> Function:
         """Return the function that the replica runs for a command, which also records the run."""
-        # `perform` runs a command without recording it. RAFT.ONCE, the *envelope*, is a wrapper
-        # around a retried write, and that write is recorded on its own. FULL_CHECK and
-        # AGREEMENT_ENTRIES are not the program's commands: nodes write them to compare their data,
-        # and to agree on the versions of their code.
+        # `perform` runs a command without recording it. The write inside an envelope is recorded on
+        # its own. FULL_CHECK and AGREEMENT_ENTRIES are not the program's commands: nodes write them
+        # to compare their data, and to agree on the versions of their code.
         if command.spec.is_envelope or command.name in (FULL_CHECK, *AGREEMENT_ENTRIES):
             return command.perform
 

@@ -6,9 +6,7 @@ For example:
       bill left a different key a in another process: 20 instead of 30
         command 1: bill a 10
 
-A `Difference` has two results of one command: `before` from its first run, and `after` from the
-later run that `where` names. In each, `held` has the value and expiry of every changed key, and
-`added` has the order of the new keys. That order matters, because later commands can see it.
+The order of new keys is compared too, because later commands can see it.
 """
 
 from __future__ import annotations

@@ -1,17 +1,7 @@
 """RAFT and pyraft's control commands: membership, snapshots, the log and shutdown.
 
 Most run on the node that receives them, outside the log. For slow operations the node returns a
-future, which serving awaits. These methods of the node do the work:
-
-- `request_change(op, nid, addr)`: op is add, observe, remove, promote, demote or address.
-- `request_transfer(nid)` transfers leadership; with "" the node picks a successor.
-- `request_snapshot()` writes a snapshot; the result is True.
-- `request_backup()` and `request_backup_piece(name, offset)`: see RAFT.BACKUP.
-- `read_log(start, end)` returns log entries as JSON-ready dicts, or a future of them. None leaves
-  an end open.
-- `request_async(*words)` runs a command through the log.
-- `shutdown()` begins to stop this node and returns at once.
-- `shutdown_from_log(time_ms)` does the same, unless the entry predates this start.
+future, which serving awaits.
 """
 
 from __future__ import annotations

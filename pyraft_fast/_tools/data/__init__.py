@@ -8,35 +8,9 @@ synchronous; only `survey`, `outages` and `archive_metrics` start threads.
 Two rules hold throughout. A backup or an archive's file gets its name only when it is complete. And
 if data are left out, the operator is told.
 
-Terms
------
-- A *backup* is one snapshot file. An *archive* is a folder with backups and the committed log
-  between them. A `History` (`_tools.replay.history`) reads an archive or a node's own folder.
-- A log *entry* holds one or more commands, and its encoded bytes are its *record*. *System*
-  commands are those that the nodes log for themselves. An entry's `time_ms` is on the *log's
-  clock*, which never goes back. Adding the *shift* gives the wall-clock time.
-- A snapshot has a header (`Meta`), and then *items* of the form (key, type code, value, deadline).
-  A DATABASE item begins each *store* after database 0. A store is a numbered Redis database, or has
-  a name if it holds other state. ABSENT marks a deadline without a key, and the KEYLESS codes mark
-  scripts, watches and function libraries.
-- A *handler* is a user's command that runs on every node. The log holds the command and not its
-  effect, so nodes also record a digest of the effect, the entry's *outcome*.
-- A *machine* is a user's class with replicated fields. The leader runs its writes, and logs their
-  *results*. The replicated *catalog* describes each machine's class. A *timer* is a call that a
-  machine has scheduled for later.
-- An *agreement* is a log entry that sets the version of the built-in commands (the *level*), the
-  handlers' versions, and the difference between the log's clock and the wall clock.
-- A *repair* is a log entry at which nodes whose data differ take another node's snapshot.
-- A *group* is one of several Raft clusters that share the keys by hash slot.
-- A command's *words* are its name and arguments. A key's *deadline* is the time at which it
-  expires. In an import it is called `end_ms`, and counts from the epoch.
-- A *payload* is a value in the format of DUMP and RESTORE. To *refuse* a key is to leave it out of
-  an import, and list it with the reason at the end. A key's `trouble` is such a reason, or "".
-- A `nid` is a node's id. `named` holds the addresses, login and TLS context from the command line.
-
-A `Client` moves to another node when one fails. `client._cluster.current` is the node that it will
-ask next, and some tools set that. A client may even follow its addresses to a restored cluster.
-`OneCluster.bind` forbids this, so that a tool cannot do half of its work in each cluster.
+A *backup* is one snapshot file. An *archive* is a folder with backups and the committed log between
+them. An import *refuses* a key by leaving it out, and lists it with the reason at the end. A key's
+`trouble` is such a reason, or "", and its *payload* is its value in the format of DUMP and RESTORE.
 
 The modules
 -----------

@@ -13,12 +13,6 @@ A committed entry is not always applied. Every node skips it in two cases:
 
 The nodes decide with the data at hand, and we have only the log. So we leave out an entry only if
 the log shows that it was skipped. In doubt it is listed, and a write may then appear twice.
-
-`Sessions` gives each batch a verdict. It is FRESH if it has the next number, a DUPLICATE if its
-number was used, a GAP if an earlier batch is missing, and STALE if its session has been replaced or
-its node removed. A session is named by the `incarnation` and `start` in an entry's header.
-`judge` also uses up the number of a FRESH batch. `judge_all` does that for batches that share an
-entry, but only if all are FRESH. Otherwise it uses up none, and returns STALE.
 """
 
 from __future__ import annotations

@@ -3,10 +3,6 @@
 An operator uses it to find the entry of a mistake, and then restores to just before that. So it
 shows commands as clients sent them, without our wrappers and without secrets, and leaves out
 entries that the nodes skipped. It also reports gaps and damage, which makes it an archive's check.
-
-A logged command has a *target*: a number that names its database or its worker (a table of
-handlers), or marks it as one of the nodes' own *system* commands (`_commands.targets`). Target 0
-is database 0, -3 is database 3, and a positive one is a worker, unless it is SYSTEM_TARGET.
 """
 
 from __future__ import annotations

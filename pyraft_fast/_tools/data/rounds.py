@@ -8,10 +8,6 @@ changed since the previous round, and removes those that have disappeared.
 
 A key is removed only if the source answers EXISTS with 0. SCAN alone proves nothing: a master of a
 Redis Cluster lists only its own keys, and answers MOVED or ASK for the others.
-
-The source's `ask` raises an error reply, while `ask_all` pipelines commands and returns errors as
-values. The target queues writes until its batch is full or we call `flush`. It lists keys that
-failed in `refusals`, and takes a key off that list when a later write of it succeeds.
 """
 
 from __future__ import annotations

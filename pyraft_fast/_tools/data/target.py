@@ -7,12 +7,9 @@ the nodes, so it is built in `pieces` under a temporary name, its *staging key*,
 The time that RESTORE takes depends on how many strings and numbers a value has. The counts named
 `words` measure that: a hash of three fields has six, as many as it would add to an HSET.
 
-A `Value` is a pair of a type and its contents. The type RECORD is unrelated to the log's records.
-It marks a value such as {"price": 250} that a handler has stored. Redis' format would turn the 250
-into text, so such a value has a payload format of its own.
-
-`Batches` is a client with two ways to send. `command` runs one command exactly once, and raises its
-error. `batch` pipelines several, and returns their errors among the replies.
+The type RECORD is unrelated to the log's records. It marks a value such as {"price": 250} that a
+handler has stored. Redis' format would turn the 250 into text, so such a value has a payload format
+of its own.
 """
 
 from __future__ import annotations

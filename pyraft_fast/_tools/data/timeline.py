@@ -4,9 +4,6 @@ Operators name a moment by the wall clock, but entries are stamped with the log 
 goes back. The difference between the two is the *shift*. Agreement entries change it, and each
 snapshot's header has the shift of its time. `log` and `restore` both use this module, so a time
 that one prints means the same to the other. It also finds what they need to know about gaps.
-
-A `History` has the index of its `first` entry, its `snapshots` from oldest to newest, and their
-headers by index in `metas`. BEGINNING stands for the empty state before entry 1.
 """
 
 from __future__ import annotations

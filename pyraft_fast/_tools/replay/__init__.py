@@ -1,30 +1,13 @@
 """Runs a node's log through a user's program again, without a cluster.
 
-A *handler* is a user's function that implements a command. The log holds the command and not its
-effect, so an edited handler can turn the same log into different data. Three tools therefore need
-to run the user's own code on stored data:
+The log holds a handler's command and not its effect, so an edited handler can turn the same log
+into different data. Three tools therefore need to run the user's own code on stored data:
 
 - `pyraft-fast replay` shows which logged commands an edit would change, before it is deployed.
 - `pyraft-fast restore FOLDER` rebuilds the data of an earlier moment (`_tools.data.rewind`).
 - `pyraft-fast versions` tries a new program's migrations on a backup (`forecast`).
 
-A *machine* is a user's class with replicated fields. The log holds the results of its writes, so a
-replay stores those, and runs none of its methods.
-
-More terms
-----------
-- A log *entry* holds one or more commands, and its encoded bytes are its *record*. The *applier* is
-  the part of a node that runs them. A command's *target* is a number that selects its database or
-  its table of handlers, or marks it as one of the nodes' own *system* commands.
-- A *store* is a Redis database, or a named one with a machine's data: "orders.items" for one of its
-  dicts, and "orders" for its other fields. A *deadline* is the time at which a key expires.
-- A snapshot holds *items*: (key, type code, plain form, deadline). The *plain form* is the value in
-  types that msgpack knows. `freeze` makes it, and `thaw` turns it back.
-- A *digest* is a hash of a command's changes. An entry's *outcome* is the digest of what its
-  handlers and scripts did. Nodes record outcomes beside the log.
-- A *run* is one execution of a command. A replay numbers its runs from 0, without system commands.
-- A *repair* is an entry at which nodes whose data differed took another node's snapshot.
-- A `nid` is a node's id. Its *incarnation* is a random number, drawn when it created its files.
+For a machine's writes the log holds the results, so a replay stores those, and runs no methods.
 
 Two processes
 -------------
@@ -61,7 +44,7 @@ In both:
 
 `pyraft_fast.testing` also uses `tracer`, `touched_keys` and `differences`.
 
-A command's *words* are its name and arguments. A *key* in this package is the bare key in database
-0, and otherwise a pair: (3, "tea") in database 3, or ("orders.items", "a") in a machine's store.
-The pipe carries msgpack, which turns such a pair into a list, and `hashable` turns it back.
+A *key* in this package is the bare key in database 0, and otherwise a pair: (3, "tea") in database
+3, or ("orders.items", "a") in a machine's store. The pipe carries msgpack, which turns such a pair
+into a list, and `hashable` turns it back.
 """

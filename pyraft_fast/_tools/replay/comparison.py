@@ -6,7 +6,8 @@ The other replays through both programs and compares each command's reply and ch
 
 A log may have millions of commands, so a first pass compares only checksums. If any differ, a
 second pass in fresh processes replays the log again, and collects the values for a few examples.
-A *run* is one execution of a command. Runs are numbered in log order, alike in both passes.
+A *run* is one execution of a command. Runs are numbered from 0 in log order, alike in both passes.
+The commands that nodes log for themselves do not count.
 
 `ask` sends a query to a program's process, and `value` or `blocks` reads the answer. The first
 three queries replay the log from a starting point up to an index:
@@ -91,7 +92,7 @@ class Verdict:
     """The result. `start` is where the replay began, and `summary` is the player's summary.
 
     `before` names the original program, or is empty if a snapshot was compared. `unknown` lists the
-    commands that the original program lacks.
+    commands that the original program lacks. `commands` and `keys` are grouped by command name.
     """
 
     program: str

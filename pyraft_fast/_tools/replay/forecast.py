@@ -1,8 +1,8 @@
 """Predicts what deploying a program would do, for `pyraft-fast versions`.
 
 A migration may fail on one odd item, and an edited handler is refused while old and new nodes run
-side by side, during the *rollout*. Operators want to know that beforehand. So the new program loads
-a backup of the cluster, and we run its real migrations on that copy.
+side by side. Operators want to know that beforehand. So the new program loads a backup of the
+cluster, and we run its real migrations on that copy.
 
 For handlers, we compare the versions that the cluster has *agreed* on in its log with those that
 the new program *offers*. For machines, we show the plan of each class that takes over the data

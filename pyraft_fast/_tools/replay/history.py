@@ -43,7 +43,7 @@ class StartingPoint(NamedTuple):
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
 
 
-BEGINNING: Final = StartingPoint("", 0)
+BEGINNING: Final = StartingPoint("", 0)  # the empty state before entry 1
 LISTINGS_MAX: Final = 5  # of a folder whose files a running node renames while we open them
 
 

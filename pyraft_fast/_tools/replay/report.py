@@ -2,10 +2,6 @@
 
 The report has a summary, examples for each command name, and a list of what was not compared. That
 list keeps "Nothing differs" from promising more than the files could show.
-
-`verdict.before` names the original program, or is "" if the data were compared with a snapshot.
-`verdict.commands` has the commands whose effect differs, and `verdict.keys` the keys that differ in
-the end. Both are grouped by command name; for a key, that is the command that wrote it last.
 """
 
 from __future__ import annotations
