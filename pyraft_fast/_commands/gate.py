@@ -181,6 +181,17 @@ class Gate:
         """Refuse the commands that need the cluster with this error, until `reopen`."""
         self.closed = error
 
+    def set_memory(self, is_full: bool, is_making_room: bool) -> None:
+        """Say whether memory is full here or on the leader, and whether eviction will mend that."""
+        self.is_full = is_full
+        self.is_making_room = is_making_room
+        if not is_making_room:
+            self.is_eviction_late = False
+
+    def set_loading(self, is_loading: bool) -> None:
+        """Hold the commands that need the data, or admit them again."""
+        self.loading = is_loading
+
     def reopen(self) -> None:
         """Undo `close`."""
         self.closed = None

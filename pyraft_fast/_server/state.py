@@ -74,7 +74,7 @@ class ShardState:
         if self.has_failed:
             return
         self.has_failed = True
-        self._host.command_gate.loading = True
+        self._host.command_gate.set_loading(True)
         if self.is_stopping:  # it stops anyway, but must apply and save nothing more
             self._host.log_error(text)
         elif not self.started.done():

@@ -296,9 +296,7 @@ class InProcessReplica(NodeService):
             self.shard,
             Recorder(node.store, history, where, saved.command_count, loop),
         )
-        shard.log.applier.incarnation = (
-            number  # by this id, it recognizes its own batches in the log
-        )
+        shard.log.applier.identify(number)
         shard.log.applier.trace_with(Tracer(node.store, recorder))
         shard.machines.driver.report_failures_with(history.failure)
         shard.agreement.dispatch_table.wrap_read = partial(history.wrap_read, loop)

@@ -85,8 +85,8 @@ RELEASED: Final[list[Bug]] = [
         (
             "_server.repair.repair:Repair._declare",
             "self._link.propose_control(declaration.words())",
-            "self._host.engine.thread.service.shard.proposer.write_ahead(declaration.words(), "
-            "__import__('pyraft_fast')._commands.state.SYSTEM_TARGET)",
+            "self._host.engine.thread.service.shard.paths.proposer.write_ahead("
+            "declaration.words(), __import__('pyraft_fast')._commands.targets.SYSTEM_TARGET)",
         ),
         seeds=52,
     ),

@@ -76,7 +76,7 @@ class SimHost:
     @property
     def engine(self) -> Any:
         """Groups read an engine's `status.members`, which are those of the applier."""
-        return SimpleNamespace(status=self.service.shard.applier)
+        return SimpleNamespace(status=self.service.shard.log.applier)
 
     @property
     def settings(self) -> Settings:

@@ -103,6 +103,12 @@ class Channels:
         # Called when `has_event_subscribers` changes.
         self.on_events: Callable[[], None] = lambda: None
 
+    def attach_census(self, census: Any) -> None:
+        self.census = census
+
+    def set_only_member(self, is_only_member: bool) -> None:
+        self.is_only_member = is_only_member
+
     def join(self, listener: ChannelListener, kind: str, name: str) -> None:
         """Add a subscription. It gets only later messages."""
         self.broadcaster.flush()

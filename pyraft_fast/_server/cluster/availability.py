@@ -80,7 +80,7 @@ class Availability:
         if self._holds_clients():
             self._hold()
         else:
-            self._reader.gate.loading = False
+            self._reader.gate.set_loading(False)
             self._reader.go_on()
             self._owner.resume_senders()
         self._let_write()
@@ -130,7 +130,7 @@ class Availability:
                 self._barrier.future.add_serving_callback(self._barrier_passed)
         may_answer = self.is_current or not self._versions.announcer.mine.offers
         is_too_old = self._store.level < LEVEL_MIN
-        self._proposer.why_held = self._versions.negotiator.why_too_old if serving else str
+        self._proposer.explain_holds(self._versions.negotiator.why_too_old if serving else str)
         self._proposer.set_serving(
             serving and may_answer and not (is_too_old or self._is_blocked())
         )

@@ -167,16 +167,14 @@ class Memory:
             self._owner.full_changed()
         leader = self._leaders_fill()
         gate, level = self._host.command_gate, self._host.store.level
-        gate.is_full = is_full or leader.is_full
         has_candidates = leader.permille > 0
-        gate.is_making_room = has_candidates if leader.is_full else is_burst
-        self._proposer.is_out_of_memory = gate.is_full and level >= rules.SCRIPTS_WHEN_FULL
+        was_late = gate.is_eviction_late
+        gate.set_memory(is_full or leader.is_full, has_candidates if leader.is_full else is_burst)
+        self._proposer.set_out_of_memory(gate.is_full and level >= rules.SCRIPTS_WHEN_FULL)
         if is_full and not gate.is_making_room:
             self._warn(share, FULL_LEADER if self._leads else FULL_FOLLOWER)
-        elif gate.is_eviction_late:
+        elif was_late:
             self._warn(share, LATE_EVICTION)
-        if not gate.is_making_room:
-            gate.is_eviction_late = False
 
     def _leaders_fill(self) -> MemoryStatus:
         if self._leads:

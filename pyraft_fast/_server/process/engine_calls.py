@@ -180,11 +180,11 @@ class EngineCalls:
                 return future
 
         if service is not None and level is not None:
-            call.read_mode = service.shard.read_queue.level(level)
+            call.read_mode = service.shard.paths.read_queue.level(level)
         is_delegated = (
             service is not None
             and self._thread.loop is not None
-            and service.shard.proposer.is_delegated
+            and service.shard.paths.proposer.is_delegated
         )
         # `send_direct` knows only the commands of target 0. And the queue must be empty, or this
         # write would overtake calls that the serving thread has yet to see.
@@ -221,7 +221,9 @@ class EngineCalls:
         """
         # For an unknown name this is None, and the gate supplies the error.
         command: Any = (
-            service.shard.dispatch_table.find_at(call.target, call.words[0]) if call.words else None
+            service.shard.agreement.dispatch_table.find_at(call.target, call.words[0])
+            if call.words
+            else None
         )
         # `whole` is the command itself or, for one such as BLPOP, its attempt without blocking. The
         # verdict is None if the command may run.
@@ -268,16 +270,16 @@ class EngineCalls:
         # wait for the GIL. So we send them ourselves with `end_turn`, unless `take_turn` returns
         # False because that is scheduled anyway.
         shard = service.shard
-        sends, asks = shard.proposer.take_turn(), shard.read_queue.take_turn()
+        sends, asks = shard.paths.proposer.take_turn(), shard.paths.read_queue.take_turn()
         try:
             for _ in range(min(len(calls), CALLS_PER_TURN)):
                 service.call(calls.popleft())
             shard.flush_replies()
         finally:
             if sends:
-                shard.proposer.end_turn()
+                shard.paths.proposer.end_turn()
             if asks:
-                shard.read_queue.end_turn()
+                shard.paths.read_queue.end_turn()
 
         if calls and self._thread.loop is not None and not self._calls_queued:
             self._calls_queued = True  # clients have their turn before the rest
@@ -334,7 +336,10 @@ class EngineCalls:
             # that is down may keep `is_settling` true, so that counts only shortly after the start.
             indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
-            if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling():
+            if (
+                age < SETTLE_SECONDS_MAX
+                and service.shard.agreement.versions.negotiator.is_settling()
+            ):
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
             elif indexing and self._indexed is not service:  # only a starting node waits for that
                 future.set(TryAgain(indexing))
@@ -369,7 +374,7 @@ class EngineCalls:
                 lambda node, words: function(),
                 1,
                 UNLIMITED,
-                service.shard.dispatch_table.failures,
+                service.shard.agreement.dispatch_table.failures,
             )
             command.read = True
             waiting = service.waits.begin(command, [name], 0)

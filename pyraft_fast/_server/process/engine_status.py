@@ -94,7 +94,7 @@ class EngineStatus:
         if (info := self._reported()) is not None:
             return int(info.get("index", 0))
         service = self._thread.service
-        return service.shard.applier.index if service is not None else 0
+        return service.shard.log.applier.index if service is not None else 0
 
     @property
     def snapshot_index(self) -> int:
@@ -108,7 +108,7 @@ class EngineStatus:
     def members(self) -> Members:
         """The membership as of the last entry applied in this process, even if `remote` is set."""
         service = self._thread.service
-        return service.shard.applier.members if service is not None else NOBODY
+        return service.shard.log.applier.members if service is not None else NOBODY
 
     def cluster(self) -> int:
         """The id of the cluster whose changes `node.changes` reports, or 0 if not known yet."""
@@ -127,7 +127,7 @@ class EngineStatus:
         return (
             ""
             if self._thread.service is None
-            else self._thread.service.shard.watchdog.write_watch.hung
+            else self._thread.service.shard.machines.watchdog.write_watch.hung
         )
 
     def info(self) -> dict[str, Any]:

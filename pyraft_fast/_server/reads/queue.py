@@ -92,7 +92,7 @@ class ReadQueue:
     ) -> None:
         self._loop = loop
         self._time = loop.time
-        self.sink: ReadSink  # the shard sets it later, since it is built from this queue
+        self.sink: ReadSink  # from `attach`
         self._senders_to_flush = senders_to_flush
         self._sweep_soon = sweep_soon
         self._contexts = 0  # a *context* numbers a request for a round; this is the latest
@@ -129,6 +129,10 @@ class ReadQueue:
     def _make_level(self, wanted: ReadLevel, is_current: Callable[[], bool] | None) -> ReadMode:
         rounds = self.lease if wanted.name == LEASE else self.linearizable
         return ReadMode(wanted, is_current, self._at_once[wanted.name], rounds)
+
+    def attach(self, sink: ReadSink) -> None:
+        """Take the source of rounds and leases, which is itself built from this queue."""
+        self.sink = sink
 
     def set_voters(self, count: int) -> None:
         """Let linearizable reads try to do without a round, if the cluster has only one voter."""

@@ -125,7 +125,7 @@ class Reader:
 
     def begin_load(self, now: float) -> None:
         """Postpone reads for a short while, because a snapshot is replacing the data."""
-        self.gate.loading = True
+        self.gate.set_loading(True)
         self._patient_until = now + PATIENCE_SECONDS
 
     def sweep(self, now: float) -> None:

@@ -115,13 +115,13 @@ class LogSubsystem(Subsystem):
         self._host.store.databases.users.refresh()
 
     def consensus_ready(self, ready: Ready) -> None:
-        self.applier.incarnation = ready.incarnation
+        self.applier.identify(ready.incarnation)
         if self._checks.is_on:
             self.applier.check_with(self._checks.outcomes)
         self.saving.known(ready.snapshot_index)
 
     def members_changed(self, members: Members) -> None:
-        self._host.store.channels.is_only_member = len(members.members) == 1
+        self._host.store.channels.set_only_member(len(members.members) == 1)
 
     def snapshot_loaded(self) -> None:
         self._replaced()

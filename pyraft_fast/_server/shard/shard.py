@@ -141,7 +141,7 @@ class Shard:
             context, agreement, checks, paths, log, cluster, memory.expiry, machines.driver
         )
         self.flush_replies = self.turn.flush_replies
-        paths.read_queue.sink = self.turn
+        paths.read_queue.attach(self.turn)
         self._sweeper = Sweeper(
             context,
             paths,
@@ -153,7 +153,7 @@ class Shard:
         )
         self._housekeeping = Housekeeping(context, agreement, checks, paths, cluster)
         channels = host.store.channels
-        channels.census = Census(loop, channels, self._census_peers, link.send_note)
+        channels.attach_census(Census(loop, channels, self._census_peers, link.send_note))
 
     # For the owner
 
@@ -363,7 +363,7 @@ class Shard:
     def data_are_wrong(self) -> None:
         # The monitor marks itself undecided right after this call, if it has not yet done so. From
         # then on, `availability` keeps this flag set.
-        self.paths.reader.gate.loading = True
+        self._host.command_gate.set_loading(True)
         self.paths.proposer.sweep(math.inf)  # fails all pending writes, as if their time were up
         self.checks.monitor.stop()
         self._owner.halt()

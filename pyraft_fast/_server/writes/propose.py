@@ -567,6 +567,13 @@ class Proposer:
             self._resent_after = applied
             self.resend()
 
+    def explain_holds(self, why_held: Callable[[], str]) -> None:
+        """Take the function that says why writes are not sent, for the error at their timeout."""
+        self.why_held = why_held
+
+    def set_out_of_memory(self, is_out_of_memory: bool) -> None:
+        self.is_out_of_memory = is_out_of_memory
+
     def set_serving(self, serving: bool) -> None:
         """Record whether batches may be sent."""
         self.reclaim()

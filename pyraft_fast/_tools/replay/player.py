@@ -332,7 +332,8 @@ class Player(Engine):
         service.shard.agreement.versions.chooser.accept_changes()
         service.shard.agreement.versions.refresh()  # reads the program's tables of handlers
         applier = _ReplayApplier(service, running_digest)
-        self._applier = service.shard.applier = applier
+        self._applier = applier
+        service.shard.log.replay_with(applier)
         self.thread.stand_in(service)  # handlers expect to run in the serving thread
         return applier
 

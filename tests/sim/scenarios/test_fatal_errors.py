@@ -97,7 +97,7 @@ def test_consensus_is_not_restarted_after_a_fatal_error_whose_message_was_lost(c
 def test_an_entry_that_fails_during_a_shutdown_is_the_last_one_applied(cluster):
     node, client = cluster.follower(), cluster.client()
     node.service.stop_with_all()  # it goes on applying while the others write
-    applier = node.service.shard.applier
+    applier = node.service.shard.log.applier
     node.shut_down()
     cluster.run_until(lambda: node.service.state.is_stopping)
     fail_once(applier, "_execute")

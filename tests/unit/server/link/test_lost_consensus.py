@@ -65,10 +65,13 @@ def test_a_gap_is_closed_by_sending_again_in_order(tmp_path: Path) -> None:
     with running(tmp_path, log) as node:
         futures = []
         for number in range(1, 9):
-            sent = node.in_loop(lambda: node.engine.thread.service.shard.proposer._next_number)
+            sent = node.in_loop(
+                lambda: node.engine.thread.service.shard.paths.proposer._next_number
+            )
             futures.append(node.engine.calls.submit(["APPEND", "k", str(number)]))
             while (
-                node.in_loop(lambda: node.engine.thread.service.shard.proposer._next_number) == sent
+                node.in_loop(lambda: node.engine.thread.service.shard.paths.proposer._next_number)
+                == sent
             ):
                 continue
         assert [future.get(5) for future in futures] == list(range(1, 9))
@@ -235,7 +238,7 @@ def test_back_pressure_stops_reading_and_loses_nothing(
     with running(tmp_path, log) as node, node.client() as client, node.client() as other:
         writer = threading.Thread(target=client.send, args=["INCR n"] * 20_000)
         writer.start()
-        while not node.engine.thread.service.shard.proposer.flow.is_full:
+        while not node.engine.thread.service.shard.paths.proposer.flow.is_full:
             node.in_loop(lambda: None)
         assert other.ask("PING") == "PONG"
         assert len(log.proposals) == 2

@@ -120,7 +120,7 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
 
     monkeypatch.setattr(service(bench.node).shard.checks.monitor, "turn", check)
     # As after an entry with an outcome.
-    service(bench.node).shard.monitor.running_digest.needs_monitor = True
+    service(bench.node).shard.checks.monitor.running_digest.needs_monitor = True
     written = bench.node.engine.calls.submit(["set", "k", "2"])
     assert is_checking.wait(60)
     answer = bench.read("local")

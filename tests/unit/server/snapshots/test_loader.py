@@ -173,7 +173,7 @@ def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_i
         node.in_loop(come)
         eventually(lambda: node.log.snapshots)
         eventually(lambda: node.engine.status.applied_index == INDEX + 3)
-        assert node.in_loop(lambda: service(node).shard.applier.commands) == 3
+        assert node.in_loop(lambda: service(node).shard.log.applier.commands) == 3
 
 
 @pytest.mark.from_source
