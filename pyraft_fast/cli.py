@@ -122,7 +122,7 @@ def run_node(argv: Sequence[str]) -> int:
     if args.raft_config and args.logfile:  # logrotate may send it, and Redis ignores it
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
     if args.raft_group_count > 1 and args.raft_group_number is None:
-        from pyraft_fast._server.sharding.launcher import launch
+        from pyraft_fast._server.groups.launcher import launch
 
         return launch(argv, args)
     node = node_of(args)

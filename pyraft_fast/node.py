@@ -40,9 +40,6 @@ from pyraft_fast._commands.handlers import numbers
 from pyraft_fast._commands.handlers.calls import HandlerRun
 from pyraft_fast._commands.handlers.signatures import table_of
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
-from pyraft_fast._commands.state.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
-from pyraft_fast._commands.targets import worker_of
 from pyraft_fast._config.address import address_of, parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._node.context_manager import NodeContextManager
@@ -53,6 +50,9 @@ from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.restore import import_if_free, locate
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
+from pyraft_fast._store.codes import DATABASE, KEYLESS
+from pyraft_fast._store.handler_warnings import BYTES_AS_REPR, TUPLE_ARGUMENT
+from pyraft_fast._store.targets import worker_of
 from pyraft_fast.errors import (
     ConfigError,
     CrossSlot,

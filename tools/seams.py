@@ -10,12 +10,12 @@ from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.groups import SiblingNodes
 from pyraft_fast._commands.upgrades import VersionedMachines
 from pyraft_fast._output.statistics import CommandCounts, ProcessUsage
-from pyraft_fast._server.clients.permissions import ClientIdentity
+from pyraft_fast._server.clients.features.permissions import ClientIdentity
 from pyraft_fast._server.dispatch.command_stats import CommandStats
+from pyraft_fast._server.groups.commands import LinkCaller
+from pyraft_fast._server.groups.local_node import ReplicaHost
+from pyraft_fast._server.groups.siblings import Siblings
 from pyraft_fast._server.process.usage import Usage
-from pyraft_fast._server.sharding.commands import LinkCaller
-from pyraft_fast._server.sharding.replica import ReplicaHost
-from pyraft_fast._server.sharding.siblings import Siblings
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.dict_views import ViewedTable

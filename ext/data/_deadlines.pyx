@@ -2,7 +2,7 @@
 """The deadlines of a database's keys, by key and in the order in which they pass.
 
 A deadline is in milliseconds. It is negative for a date, and otherwise by the log's clock; see
-`_commands.state.store`. Each key has one entry in an array without gaps, and two indexes hold the
+`_store.store`. Each key has one entry in an array without gaps, and two indexes hold the
 numbers of those entries:
 
 - A hash table with chained buckets. It gains or loses one bucket at a time (linear hashing, Litwin

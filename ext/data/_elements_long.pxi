@@ -1,6 +1,6 @@
 # The hot operations at the ends of a long, partly packed list. Included by _elements.pyx.
 #
-# These are methods of `LongList`; see _commands/types/long_lists.py.
+# These are methods of `LongList`; see _store/types/long_lists.py.
 
 cdef object _append = deque.append
 cdef object _pop = deque.pop

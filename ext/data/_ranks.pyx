@@ -1,7 +1,7 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
 """The sorted list behind sorted sets: members ordered by score, and then by their bytes.
 
-A member is stored as its byte text (one character per byte, see _commands/words.py), which for
+A member is stored as its byte text (one character per byte, see _store/words.py), which for
 ASCII is the member itself. Entries are kept in runs of at most RUN_MAX. Each run has an array of
 doubles and a parallel list of texts, so an entry costs 16 bytes and a search touches few cache
 lines. There is no map from members to scores: callers pass the score.

@@ -34,7 +34,7 @@ from pyraft_fast._native._entry_level cimport JSON_VALUES, TAGGED_SCALARS, entry
 cdef extern from "escaped_utf8.h":
     bint escaped_survives(object text)
 
-cdef enum:  # these continue the tags in _commands/state/codes.py
+cdef enum:  # these continue the tags in _store/codes.py
     TAG_DECIMAL = 10
     TAG_DATE
     TAG_DATETIME

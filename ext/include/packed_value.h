@@ -1,6 +1,6 @@
 /* A stored value as one run of bytes, for keys that have not been used recently.
  *
- * It holds a type code and msgpack bytes, as in a snapshot (_commands/state/codes.py), with 21 bytes
+ * It holds a type code and msgpack bytes, as in a snapshot (_store/codes.py), with 21 bytes
  * of overhead. It has no references, so the garbage collector ignores it. The type belongs to
  * `_entry`. Other code may read `code`, `size` and `data` through a borrowed reference.
  * They are immutable, except for long strings that only the keyspace holds

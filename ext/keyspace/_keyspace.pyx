@@ -26,7 +26,7 @@ They are all included here, and share one namespace. Start with `_keyspace_track
     saving memory            packed, views, strings, raw
     avoiding pauses          _growing.pxi, growth, freeing
 
-`_commands.state` owns the keyspaces, and has the slow paths. Old logs must replay exactly, so some
+`_store` owns the keyspaces, and has the slow paths. Old logs must replay exactly, so some
 branches keep what older levels did. `sizes` holds the limits from `_base/thresholds.py`.
 
 Threads

@@ -101,7 +101,7 @@ cdef enum:
     IS_OTHER = 12
     IS_COMMAND = 13
 
-# A *form* says how one of our own value types (`_commands.types`) holds its elements. The store
+# A *form* says how one of our own value types (`_store.types`) holds its elements. The store
 # passes each type to `register`. Forms serve as type tags too.
 cdef enum:
     NO_FORM = 0

@@ -1,7 +1,7 @@
 # Frees large values a few elements at a time. Included by _keyspace.pyx.
 #
 # Dropping the last reference to a huge set frees all its members at once, while clients wait. So
-# after UNLINK or expiry, `_commands.state.background_jobs` keeps the value and calls `free_some`.
+# after UNLINK or expiry, `_store.background_jobs` keeps the value and calls `free_some`.
 #
 # A container is emptied only while nothing else refers to it. Otherwise we merely let go of it, so
 # a program or a reply that still holds it sees no change.

@@ -1,7 +1,7 @@
 # Digests and validates all of a large value. Included by _keyspace.pyx.
 #
 # The checks after a handler see only a few entries of a large container. A later log entry makes
-# every node look at the rest; `_commands.state.full_checks` applies it.
+# every node look at the rest; `_store.full_checks` applies it.
 #
 # Unlike a command's digest, this one covers data of any age, which one node may have from the log
 # and another from a snapshot. So it ignores what a snapshot or packing may change: the class of a

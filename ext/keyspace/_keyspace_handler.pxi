@@ -5,7 +5,7 @@
 #
 #     tracker.notes    records which keys the handler touches (_keyspace_notes.pxi)
 #     tracker.stored   checks the containers that it has stored or fetched (_keyspace_writing.pxi)
-#     checker          words errors and warnings, and undoes changes (`_commands.state.value_check`)
+#     checker          words errors and warnings, and undoes changes (`_store.value_check`)
 #     outcome          gets the digest of its changes (_keyspace_outcome.pxi)
 #
 # The dispatch table holds `WriteHandler.call` in place of the handler. `tracker.calls` runs the

@@ -9,9 +9,9 @@
 #      fetched one. For `PRICE tea 100`, those are the entry "tea" and the newest entry.
 #   2. If that has left anything out, a *survey* looks at the rest at once, provided that the value
 #      is a *record*: one with at most a few thousand parts (_keyspace_sharing.pxi).
-#   3. A larger value gets a *full check* in a later log entry (`_commands.state.full_checks`).
+#   3. A larger value gets a *full check* in a later log entry (`_store.full_checks`).
 #
-# This is the fast path for valid values. `_commands.state.value_check` explains errors, and
+# This is the fast path for valid values. `_store.value_check` explains errors, and
 # restores old values.
 #
 # A key is *placed* if the handler has assigned a container to it. The variable `held` is always a
@@ -23,7 +23,7 @@
 # the backup has them all. Beyond that, it sees only the `chosen` ones.
 
 cdef enum:
-    NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
+    NESTED_MAX = 100  # the depth of nesting that `_store.codes` can write
     # Repeating `x = [x, x]` 50 times makes 50 lists, whose copy would have 2**50. So a value is
     # refused once we have come back to its shared containers this often.
     REVISITS_MAX = 1 << 17
@@ -95,12 +95,12 @@ cdef class StoredContainers:
     cdef list used_keys  # the placed and fetched keys, for `warn_if_stored_twice`
     cdef readonly set faulty  # keys whose unstorable values have been reported; see `is_faulty`
 
-    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_commands.state.undo`.
+    # `WriteHandler` sets these from the run's `WriteNotes` and calls, for `_store.undo`.
     cdef dict touched_keys  # key -> its digest when fetched, or a bool once it was written
     cdef dict first_digests  # the digests that False has replaced there
     cdef bint has_written_by_call  # whether the handler has run a write with `node.call`
 
-    # The store sets these by its level; see `_commands.state.rules`.
+    # The store sets these by its level; see `_store.rules`.
     cdef public bint surveys  # SEPARATE_PARTS: check 2 above is made
     cdef public bint keeps_values  # KEPT_VALUES: unstorable values are never just deleted
     cdef public bint takes_scalars  # TAGGED_SCALARS: tagged scalars are storable

@@ -194,7 +194,7 @@ cdef class Batch:
         return self.count
 
     cpdef Py_ssize_t add(self, words, long long target=0) except -1:
-        """Append a command for a target; see `_commands.targets`.
+        """Append a command for a target; see `_store.targets`.
 
         Returns the bytes of payload so far.
 

@@ -5,7 +5,7 @@ A forked child shares its parent's pages until one of them writes there, and Pyt
 reference count whenever it looks at an object. So this module holds stored objects only as
 `PyObject*`, and passes on what it has encoded chunk by chunk, even in the middle of a value.
 
-The bytes of a value are those of `packb(freeze(value)[1])`; see _commands/state/codes.py. Whatever
+The bytes of a value are those of `packb(freeze(value)[1])`; see _store/codes.py. Whatever
 is not recognized here goes through `freeze`, which copies it or refuses it.
 """
 

@@ -1,6 +1,6 @@
 # Finds the containers that are stored in more than one place. Included by _snapshot.pyx.
 #
-# `_commands.state.aliases` explains why. A container with a single reference is in one place, so
+# `_store.aliases` explains why. A container with a single reference is in one place, so
 # the search remembers only the few others, and writes to no memory of the rest.
 
 cdef struct Step:  # from a container to one of its parts

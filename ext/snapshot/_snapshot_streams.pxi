@@ -1,4 +1,4 @@
-# Writes a stream in the form of _commands/state/stream_codes.py. Included by _snapshot.pyx.
+# Writes a stream in the form of _store/stream_codes.py. Included by _snapshot.pyx.
 
 
 cdef int write_stream(Writer* writer, PyObject* stream) except -1:

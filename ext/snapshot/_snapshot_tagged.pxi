@@ -2,7 +2,7 @@
 #
 # The length of that list comes first, so a value is walked twice: to count, and to write.
 
-cdef enum:  # as in _commands/state/codes.py
+cdef enum:  # as in _store/codes.py
     TAG_LEAF
     TAG_PLAIN_LIST
     TAG_TUPLE

@@ -1,6 +1,6 @@
 # Chooses a value's type code, and writes its plain form. Included by _snapshot.pyx.
 
-cdef enum:  # as in _commands/state/codes.py
+cdef enum:  # as in _store/codes.py
     ABSENT = 0
     PLAIN = 1
     LIST = 2

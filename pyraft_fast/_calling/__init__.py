@@ -9,7 +9,8 @@ retried without adding the order twice.
     client[Orders].add(...) ─► methods ─► pyraft_fast.client ─► a member's client port
 
 Under a web server, the user's program runs in several processes, the *workers*, which share one
-node (`_server.relay`). A call is *plain* if it has no timeout, unlike those of `node.retrying(5)`.
+node (`_server.shared_node`). A call is *plain* if it has no timeout, unlike those of
+`node.retrying(5)`.
 
 Two flags have similar names. `waits` marks a blocking command, such as BLPOP, which waits on the
 node. `blocks` is about the caller, whose thread will wait for the answer.
@@ -42,7 +43,7 @@ The modules
     timers            a timer thread for those calls
     blocked_threads   interrupts a thread that waits in a blocking command
     node_connections  a worker's connections to the node
-    worker_frames     the messages on those connections
+    process_frames     the messages on those connections
     async_connection  an event loop's connection to a client port
     packed_calls      the node's side of a Python client's calls
     answers           decodes the answers of retried writes, and encodes errors

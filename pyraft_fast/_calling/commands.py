@@ -10,7 +10,7 @@ from typing import Any
 from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.replies import plain_reply, record_depth_of
 from pyraft_fast._commands.lua.interface import is_callable_from_script
-from pyraft_fast._commands.state.codes import is_plain
+from pyraft_fast._store.codes import is_plain
 from pyraft_fast.errors import CommandError
 
 

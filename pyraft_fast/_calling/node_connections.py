@@ -8,7 +8,8 @@ possible, the caller writes to a socket itself, and reads the answer from it:
     a thread that waits for its answer now     one from a pool           that thread
     any other, or a thread's blocking command  a shared one              the relay loop
 
-The *relay loop* is the event loop that `_server.relay` runs in a background thread of each worker.
+The *relay loop* is the event loop that `_server.shared_node` runs in a background thread of each
+worker.
 
 A blocking command may wait for hours. In the pool, it would hold a connection all that time, and
 its thread would wake every POLL_SECONDS.
@@ -16,7 +17,7 @@ its thread would wake every POLL_SECONDS.
 Any thread may read any connection. So a call is answered even if its event loop has ended or is
 blocked: by a thread that waits for it, or else by a periodic sweep in the relay loop.
 
-`ProgramSender` passes each attempt to `NodeConnections.send`, and `worker_frames` describes the
+`ProgramSender` passes each attempt to `NodeConnections.send`, and `process_frames` describes the
 messages. While an attempt is in flight, its connection is the call's `transport` (see `pending`).
 """
 
@@ -38,7 +39,7 @@ from weakref import WeakValueDictionary, finalize
 from pyraft_fast._calling.answers import decode_resp
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._calling.pending import GATHERED_MAX, PendingCall
-from pyraft_fast._calling.worker_frames import (
+from pyraft_fast._calling.process_frames import (
     ERROR,
     INTEREST,
     LEAVING,

@@ -19,7 +19,7 @@ from pyraft_fast._calling.answers import decode_answer, error_line
 from pyraft_fast._commands.envelope import split_envelope, wrap
 from pyraft_fast._commands.machine_call import REMOTE, machine_call
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.words import raw, text
+from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.machines._values.conversions.words import PREPARED
 from pyraft_fast.machines._values.plain import to_json

@@ -32,14 +32,14 @@ from pyraft_fast._calling.methods import Ask, MachineCalls, OrderedSender, Waiti
 from pyraft_fast._calling.node_connections import NodeConnections
 from pyraft_fast._calling.operation import CommandKind, Operation, kind_of
 from pyraft_fast._calling.pending import PendingCall, Sender
+from pyraft_fast._calling.process_frames import CALL, REQUEST, write_call
 from pyraft_fast._calling.sessions import ClusterClock, Sessions
 from pyraft_fast._calling.timers import LoopClock, Timers
-from pyraft_fast._calling.worker_frames import CALL, REQUEST, write_call
 from pyraft_fast._commands.data.once import END
 from pyraft_fast._commands.envelope import ONCE, inner_command, wrap
 from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._commands.table import Table
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ConfigError, RaftException, ReplyError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines

@@ -22,9 +22,6 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, Final, NoReturn, TypeVar
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, read_agreement
-from pyraft_fast._commands.state.codes import DATABASE
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._ipc.spawn import interpreter
 from pyraft_fast._output.loggers import get_logger
@@ -32,6 +29,9 @@ from pyraft_fast._output.progress import ProgressLine
 from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.snapshot import read_items, read_meta
+from pyraft_fast._store.agreement import LEVEL_MIN, MACHINES, read_agreement
+from pyraft_fast._store.codes import DATABASE
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import CommandError, ConfigError, StorageError
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import shape_of

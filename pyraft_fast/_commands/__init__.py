@@ -1,16 +1,16 @@
-"""The built-in commands, the support for a user's own commands, and the state that they work on.
+"""The built-in commands, and the support for a user's own commands.
 
 Each command has a handler, which runs it, and a *spec*, which describes it: its syntax, which words
 are keys, and whether it writes. The gate decides whether it may run now, must wait, or is refused.
 `_server` then runs a read on one node. It puts a write into the Raft log, and every node applies
 that entry to its own copy of the data.
 
-    describing commands   spec, syntax, table, words, raft_spellings
+    describing commands   spec, syntax, table, raft_spellings
     before they run       gate, growth, noop, reply_size
     while they run        blocking, running_loop
-    their form            targets, envelope, machine_call
+    their form            envelope, machine_call
     built-in commands     data/, admin/, acl/, lua/, notifications/
-    the data              state/, types/
+    the data              data_view; the rest is in `_store`
     the user's code       handlers/, versions, upgrades, fingerprint, reach, sources/
     several groups        groups, effects
 

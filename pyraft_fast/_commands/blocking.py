@@ -18,7 +18,7 @@ from datetime import timedelta
 from typing import Any, Final, TypeVar
 
 from pyraft_fast._commands.spec import GiveBack, declared, mark
-from pyraft_fast._commands.words import number
+from pyraft_fast._store.words import number
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY

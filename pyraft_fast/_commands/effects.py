@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.words import Words, option
+from pyraft_fast._store.words import Words, option
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
 POPS: Final = {"LEFT": "lpop", "RIGHT": "rpop", "MIN": "zpopmin", "MAX": "zpopmax"}

@@ -15,8 +15,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import with_words
-from pyraft_fast._commands.words import INTEGER_CHARS_SURE, Words, integer, positive
 from pyraft_fast._native._entry import packb
+from pyraft_fast._store.words import INTEGER_CHARS_SURE, Words, integer, positive
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._plain import pack_words
 

@@ -18,8 +18,8 @@ from pyraft_fast._commands.groups import GroupState, SiblingNodes
 from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec, Source
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.table import unknown_command
-from pyraft_fast._commands.words import Handler, Words, arity_error
 from pyraft_fast._native._routing import Route
+from pyraft_fast._store.words import Handler, Words, arity_error
 from pyraft_fast.errors import (
     SURELY_NOT,
     Ask,
@@ -139,7 +139,7 @@ class Startup(Protocol):
 
 
 class RoutingRules(Protocol):
-    """The rules of a cluster with several groups; see `_server.sharding.router`."""
+    """The rules of a cluster with several groups; see `_server.groups.router`."""
 
     @property
     def state(self) -> GroupState | None:

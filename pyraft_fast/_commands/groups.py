@@ -1,6 +1,6 @@
 """The parts of a cluster with several groups that commands use, through `Gate.router`.
 
-`_server.sharding` implements and documents them. It imports this package, so we cannot import it.
+`_server.groups` implements and documents them. It imports this package, so we cannot import it.
 """
 
 from __future__ import annotations

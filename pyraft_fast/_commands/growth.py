@@ -15,9 +15,9 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from pyraft_fast._commands.spec import SPECS, WRITE, CommandSpec, mark
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Handler, Words, option
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Handler, Words, option
 
 HandlerT = TypeVar("HandlerT", bound=Callable[..., object])
 MEMORY_IS_FULL: Final = "memory is full"

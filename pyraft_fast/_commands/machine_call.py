@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from enum import Enum
 from typing import Any, Final
 
-from pyraft_fast._commands.state.copies import copy_other
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import copied
+from pyraft_fast._store.copies import copy_other
+from pyraft_fast._store.words import Words
 
 
 class CallSource(Enum):

@@ -12,8 +12,8 @@ from typing import Any, Final, TypeVar
 
 from pyraft_fast._commands.handlers.signatures import taking_words
 from pyraft_fast._commands.spec import mark
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Handler, Words
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Handler, Words
 
 Own = Callable[..., Any]  # a user's handler, which takes words or has a signature of its own
 HandlerT = TypeVar("HandlerT", bound=Own)

@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands.envelope import COMMAND_AT, is_wrapped
-from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._store.agreement import unpinned
 
 TEXT: Final = "/text"
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 
 WITH_SPACE: Final = frozenset({"help", "info", "log", "node", "snapshot", "transfer"})
 WITH_DOT: Final = frozenset(

@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
-from pyraft_fast._commands.words import Words, integer
 from pyraft_fast._native._keyspace import PackedList, PackedSet, PackedSortedSet
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet
+from pyraft_fast._store.words import Words, integer
 
 _SAMPLES: Final = 4
 _ELEMENT_BYTES: Final = 8  # protocol overhead per element

@@ -28,10 +28,10 @@ from weakref import WeakKeyDictionary
 from pyraft_fast._commands.envelope import ONCE
 from pyraft_fast._commands.fingerprint import bare, parse_source, read_source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
-from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._raw_text import TextReplies
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store.words import Handler, Words, arity_error, option, subcommand_error
 from pyraft_fast.errors import CommandError
 
 WRITE: Final = "write"  # goes through the log
@@ -108,7 +108,7 @@ class CommandSpec:
     find_keys: Callable[[Words], list[tuple[str, str]]] | None = None  # if options name more keys
     pattern_option: Callable[[Words], str] | None = None  # finds an option that reads any key
     has_any_key: bool = False  # it uses keys that its arguments do not name
-    keyspace: str = ""  # what it does to a whole database; see `_server.sharding.slot_checks`
+    keyspace: str = ""  # what it does to a whole database; see `_server.groups.slot_checks`
     key_flags: str = "RW update"  # how it changes each key, as in COMMAND INFO
     channels: slice | None = None  # the words that are channels
     acl: str | None = None  # its categories, if its group and kind do not imply them

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.words import Words, integer
+from pyraft_fast._store.words import Words, integer
 from pyraft_fast.errors import CommandError
 
 ANY: Final = -1  # number of words

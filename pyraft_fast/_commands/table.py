@@ -18,9 +18,9 @@ from typing import Any, Final
 from pyraft_fast._commands.fingerprint import bare
 from pyraft_fast._commands.handlers.signatures import entry_of
 from pyraft_fast._commands.spec import LOCAL, READ, SPECS, WRITE, CommandSpec, declared, spec_for
-from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.syntax import ANY
-from pyraft_fast._commands.words import Words, cited
+from pyraft_fast._store.agreement import unpinned
+from pyraft_fast._store.words import Words, cited
 from pyraft_fast.errors import CommandError
 
 CALLBACKS: Final = frozenset(

@@ -12,10 +12,10 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.computed import Executor
-from pyraft_fast._commands.state.kinds import Kinds
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.computed import Executor
+from pyraft_fast._store.kinds import Kinds
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 

@@ -659,7 +659,7 @@ def make_raft(
     promise_ms_max: int = ELECTION_TIMEOUT_MS_MAX,
     seed: bytes = b"",
 ) -> Raft:
-    """Build the Raft core of a recovered node. For `seed`, see `_commands.state.rng`."""
+    """Build the Raft core of a recovered node. For `seed`, see `_store.rng`."""
     wal, snapshot = recovered.wal, recovered.snapshot
     place = (0, 0) if snapshot is None else (snapshot.index, snapshot.term)
     log = EntryLog(wal, wal.first, wal.last, recovered.last_term, place, recovered.configs)

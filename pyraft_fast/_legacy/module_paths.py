@@ -45,9 +45,13 @@ MOVED_TO_CALLING = {
     ("client", "retrier"): "program",
     ("client", "timers"): "timers",
 }
+# After a reload, one release starts the dedicated process of another by this path.
+RELAY = "pyraft_fast._server.relay"
 
 
 def _new_path(name: str) -> str | None:
+    if name in (RELAY, f"{RELAY}.dedicated_main"):
+        return name.replace(RELAY, "pyraft_fast._server.shared_node")
     old = OLD_PATH.fullmatch(name)
     if old is None:
         return None

@@ -1,6 +1,6 @@
 """The C interface of _entry_level for other compiled modules."""
 
-cdef enum:  # as in _commands/state/rules.py
+cdef enum:  # as in _store/rules.py
     TAGGED_SCALARS = 10
     MATCHED_TEXTS = 10
     LIVE_ITERATORS = 10

@@ -16,7 +16,8 @@ program ends, the node should shut down cleanly, and a failure should show in th
 
 The node's *engine* (`_server.process.engine`) runs the serving thread, which executes commands. If
 the worker processes of a web server *share* a node, only one process starts its engine, and the
-others call that one (`_server.relay`). A *dedicated* process is one that is started just for this.
+others call that one (`_server.shared_node`). A *dedicated* process is one that is started just for
+this.
 
 The process that runs a shared node *owns* it. If it exits, another one *takes the node over*. In a
 *reload*, a web server replaces its workers with new ones. Raft itself runs in a child of the owner,

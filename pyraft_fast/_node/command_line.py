@@ -28,7 +28,7 @@ from pyraft_fast._node.log_format import configure_logging
 from pyraft_fast._node.never_started import expect_start
 from pyraft_fast._output.development import is_under_dev, with_dev_flags
 from pyraft_fast._output.loggers import get_logger
-from pyraft_fast._server.sharding.interface import is_launched, launch_groups
+from pyraft_fast._server.groups.interface import is_launched, launch_groups
 from pyraft_fast._version import VERSION
 from pyraft_fast.errors import ConfigError, RaftException
 

@@ -34,7 +34,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.admin import log_level
-from pyraft_fast._commands.state.view import DataView
+from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
@@ -58,7 +58,7 @@ from pyraft_fast.machines._machines import Machines
 from pyraft_fast.worker.worker import Worker
 
 if TYPE_CHECKING:
-    from pyraft_fast._server.relay.shared_node import Assignment, SharedNode
+    from pyraft_fast._server.shared_node.shared_node import Assignment, SharedNode
     from pyraft_fast._server.web.server import Web
 
 T = TypeVar("T")
@@ -279,7 +279,7 @@ class Lifecycle(DataView):
         is_shared = self.is_shared or self.settings.dedicated or assignment is not None
         run = self._this_run = _Run(self._this_run.modules, is_requested=True)
         if is_shared and self.engine.uses_folder:
-            from pyraft_fast._server.relay.shared_node import SharedNode  # loaded on demand
+            from pyraft_fast._server.shared_node.shared_node import SharedNode  # loaded on demand
 
             run.sharing = SharedNode(
                 self, self._sender, self._serve, self._hand_over, run.has_started, assignment

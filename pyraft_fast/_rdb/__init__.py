@@ -10,7 +10,7 @@
 
 A value is a pair of its type, as TYPE names it, and plain data: a string, a list of strings or a
 dict. A sorted set is a list of alternating members and scores. A stream has the form described in
-`_commands.state.stream_codes`. Strings are `str`, like all command arguments.
+`_store.stream_codes`. Strings are `str`, like all command arguments.
 
 Sources: https://rdb.fnordig.de/file_format.html and files written by redis-server.
 """

@@ -1,4 +1,4 @@
-"""Decodes RDB streams into the plain form of `_commands.state.stream_codes`.
+"""Decodes RDB streams into the plain form of `_store.stream_codes`.
 
 A stream is a sequence of listpacks, each preceded by the id of its first entry:
 

@@ -12,8 +12,8 @@ from threading import RLock
 from typing import Any, Protocol
 
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store.store import Store
 
 logger = get_logger(__name__)
 

@@ -18,7 +18,7 @@ from pyraft_fast._native._entry import (
     header,
 )
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._storage import legacy, names, snapshot
+from pyraft_fast._storage import names, pyraft_files, snapshot
 from pyraft_fast._storage.disk import OS_DISK, Disk, failing, read_file
 from pyraft_fast._storage.inputs import starts_as_text
 from pyraft_fast._storage.write_groups import (
@@ -150,7 +150,7 @@ def _membership(data: bytes) -> str:
 
 
 def _legacy_lines(path: str) -> Iterator[str]:
-    found = legacy.read(path)
+    found = pyraft_files.read(path)
     yield f"snapshot of the original pyraft, {len(found.items)} keys"
     for key, value in found.meta.items():
         yield one_line(f"{key} = {value!r}")

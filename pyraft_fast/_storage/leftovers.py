@@ -10,7 +10,7 @@ import os
 import re
 from urllib.parse import quote
 
-from pyraft_fast._storage import legacy, names
+from pyraft_fast._storage import names, pyraft_files
 from pyraft_fast._storage.disk import Disk, failing, list_folder
 from pyraft_fast._storage.history import delete_files
 from pyraft_fast._storage.names import NodeFile
@@ -33,7 +33,7 @@ def delete_leftovers(disk: Disk, folder: str, nid: str) -> None:
     listed = list_folder(disk, folder)
     delete_files(disk, folder, filter(is_copy, listed))
     for name in listed:
-        if is_recovered(name) or name == legacy.KEPT:
+        if is_recovered(name) or name == pyraft_files.KEPT:
             inner = names.joined(folder, name)
             delete_files(disk, inner, filter(is_own, list_folder(disk, inner)))
             with failing("sync", inner):

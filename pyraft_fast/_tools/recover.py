@@ -22,8 +22,8 @@ from pyraft_fast._config.address import check_nid, parse_address
 from pyraft_fast._config.flags import default_to_node, tool_parser
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.rescue import Survivor
-from pyraft_fast._server.sharding.launcher import folder_of
-from pyraft_fast._server.sharding.siblings import PORT_STEP, shifted
+from pyraft_fast._server.groups.launcher import folder_of
+from pyraft_fast._server.groups.siblings import PORT_STEP, shifted
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import ConfigError, StartError
 

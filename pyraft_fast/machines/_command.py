@@ -22,8 +22,8 @@ from typing import Any, Final
 
 from pyraft_fast._commands.machine_call import with_words
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
-from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._store.words import Handler, Words
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._command_run import make_run
 from pyraft_fast.machines._execution.executor import MachineExecutor

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.method import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor

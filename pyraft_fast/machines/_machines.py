@@ -25,11 +25,11 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Protocol, TypeVar, cast
 
-from pyraft_fast._commands.state.results import store_change
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import Words
 from pyraft_fast._legacy.machines.earlier_rules import rules_of
 from pyraft_fast._legacy.machines.levels import EarlierLevels
+from pyraft_fast._store.results import store_change
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine, check_class

@@ -17,7 +17,7 @@ from typing import Any
 from pyraft_fast._commands.machine_call import PROGRAM, source_of
 from pyraft_fast._commands.pins import is_typed, pinned_version
 from pyraft_fast._commands.running_loop import with_loop
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._values.arguments import CallIntake, has_unknown

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._execution.runner import CommandRun

@@ -20,9 +20,9 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from pyraft_fast._base.limits import KIB
-from pyraft_fast._commands.words import Words, option, positive, syntax_error
 from pyraft_fast._native._elements import keys_at
 from pyraft_fast._output.redaction import MASK
+from pyraft_fast._store.words import Words, option, positive, syntax_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.timer_table import TimerTable

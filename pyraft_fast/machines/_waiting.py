@@ -13,7 +13,7 @@ from typing import Any
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.machine_call import PROGRAM, source_of
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._execution.executor import MachineExecutor

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state import rules
+from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine
 

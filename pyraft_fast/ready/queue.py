@@ -38,7 +38,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Generic, TypeVar
 
-from pyraft_fast._commands.state import rules
+from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._indexes.index import Index

@@ -44,8 +44,8 @@ from datetime import datetime, timedelta, timezone
 from functools import lru_cache
 from typing import Final
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import Machine, read, write
 from pyraft_fast.machines._values.table import Table

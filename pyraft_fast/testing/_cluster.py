@@ -37,13 +37,13 @@ from pyraft_fast._calling.snapshots import machines_over, read_stores
 from pyraft_fast._commands.handlers.calls import words_of
 from pyraft_fast._commands.handlers.signatures import Handlers, table_of
 from pyraft_fast._commands.pins import mark_as_text
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native import _entry
 from pyraft_fast._server.memory.expiry import LATE_MS, Expiry
 from pyraft_fast._server.memory.limit import Memory
 from pyraft_fast._server.process.service import NodeService
-from pyraft_fast._server.shard.readiness import Readiness
+from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import (
     ClusterDown,

@@ -16,11 +16,11 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast._base.serialization import packb, unpackb
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.running_loop import with_loop
-from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES, unpinned
-from pyraft_fast._commands.state.full_checks import FULL_CHECK
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._store.agreement import AGREEMENT_ENTRIES, unpinned
+from pyraft_fast._store.full_checks import FULL_CHECK
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import Handler, Words
 from pyraft_fast._tools.replay.differences import TEXT, Held, held_by, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 from pyraft_fast._tools.replay.tracer import Function

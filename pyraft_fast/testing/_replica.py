@@ -29,7 +29,6 @@ from typing import Any, Protocol, cast
 
 from pyraft_fast._calling.program import ProgramSender
 from pyraft_fast._commands.blocking import PendingRead
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._system import MARK_BYTES
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
@@ -42,6 +41,7 @@ from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from pyraft_fast._store.words import Words
 from pyraft_fast._tools.replay.tracer import Tracer
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException
 from pyraft_fast.future import Future

@@ -25,7 +25,7 @@ from pyraft_fast._calling.answers import decode_resp
 from pyraft_fast._calling.failures import OURS, failure_of
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._native._resp import encode
-from pyraft_fast._server.clients.waiters import Waiter
+from pyraft_fast._server.clients.features.waiters import Waiter
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
 

@@ -11,7 +11,7 @@ from pyraft_fast._commands.blocking import (
     waits,
 )
 from pyraft_fast._commands.spec import mark
-from pyraft_fast._commands.words import number
+from pyraft_fast._store.words import number
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.future import Future
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from random import Random
 
 from tests.e2e.cluster import eventually
-from tests.e2e.sharding.nodes import groups
+from tests.e2e.groups.nodes import groups
 
 CLIENTS, PER_COMMAND = 4, 100
 

@@ -10,9 +10,9 @@ from unittest import mock
 import pytest
 
 from pyraft_fast import Node
-from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.snapshot import Meta, read_items, write_snapshot
+from pyraft_fast._store.codes import PLAIN
 from pyraft_fast._tools.data import backup
 from pyraft_fast._tools.data.archiver import Archiver
 from pyraft_fast.client._backups import fetch

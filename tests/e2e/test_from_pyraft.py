@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode, raft
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._server import callbacks
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.value_check import writing
 from pyraft_fast.errors import RaftException, StartError
 from tests.e2e.cluster import WAIT_SECONDS, eventually, free_port
 

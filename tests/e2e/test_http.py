@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._server.clients.startup_access import GRACE_SECONDS
+from pyraft_fast._server.clients.features.startup_access import GRACE_SECONDS
 from tests.e2e.cluster import LOOPBACK, PATIENT, Cluster, Node, eventually, free_port
 from tests.e2e.http_client import SECONDS, ask
 from tests.support.certificates import Authority

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast.client import Client
 from tests.e2e.cluster import PATIENT, ROOT, Cluster, Node, eventually
 from tests.e2e.commands import ask, refusal

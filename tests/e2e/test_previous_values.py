@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from tests.e2e.cluster import PATIENT, ROOT, Cluster, Node, eventually
 from tests.e2e.commands import ask
 from tests.e2e.released import PREVIOUS, released

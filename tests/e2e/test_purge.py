@@ -11,7 +11,7 @@ import pytest
 from pyraft_fast.client import Client
 from tests.e2e.cluster import Cluster, eventually
 from tests.e2e.command_line import command
-from tests.e2e.sharding.nodes import KEYS, groups
+from tests.e2e.groups.nodes import KEYS, groups
 
 SECRET = "ann@example.org"
 

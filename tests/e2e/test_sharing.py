@@ -23,7 +23,7 @@ import redis
 
 from pyraft_fast import Node
 from pyraft_fast._calling.node_connections import NodeConnection
-from pyraft_fast._server.relay import rendezvous
+from pyraft_fast._server.shared_node import rendezvous
 from pyraft_fast._storage.names import calls_socket_name, socket_name
 from pyraft_fast.errors import HandlerError, NoAnswer, StartError, TryAgain
 from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually

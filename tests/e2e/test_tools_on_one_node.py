@@ -13,8 +13,8 @@ import pytest
 import redis
 
 from pyraft_fast import Machine, Node, Timers, write
-from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._output.progress import size_of
+from pyraft_fast._store.agreement import LEVEL
 from tests import ROOT
 from tests.e2e.cluster import connect, eventually, free_port
 from tests.e2e.command_line import command

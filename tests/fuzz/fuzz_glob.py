@@ -8,8 +8,8 @@ from __future__ import annotations
 import sys
 from random import Random
 
-from pyraft_fast._commands.words import text
 from pyraft_fast._native._glob import Glob
+from pyraft_fast._store.words import text
 from tests.fuzz.command import run
 from tests.support.twins import glob_twin
 

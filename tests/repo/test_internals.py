@@ -53,7 +53,7 @@ INTERNALS = {
     ),
     "the places of attributes in compiled classes": Internal(
         r"\bstruct Layouts\b",
-        r"def learn_layouts\(",  # `_commands.state.codes` calls it at import
+        r"def learn_layouts\(",  # `_store.codes` calls it at import
         {"_snapshot.pyx": "a snapshot's child keeps sharing the data's pages with its parent"},
     ),
     "the bytes of a decimal context": Internal(

@@ -33,25 +33,26 @@ LAYERS: dict[str, set[str]] = {
     "_storage": {"_raft"},
     "_ipc": {"_storage"},
     "_consensus": {"_config", "_ipc", "_raft", "_security", "_storage"},
-    "_commands": {"_config", "_rdb", "_security", "protocol"},
+    "_store": {"_rdb", "protocol"},
+    "_commands": {"_store", "_config", "_rdb", "_security", "protocol"},
     "worker": {"_commands", "_config", "protocol"},
     "machines": {"_commands", "protocol", "worker"},
     "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
     "_calling.snapshots": {"_commands", "_ipc", "_storage", "machines"},
     "_calling": {"_commands", "_config", "_ipc", "machines", "protocol"},
     "client": {"_calling", "_commands", "_config", "_calling.snapshots", "machines", "protocol"},
-    "_server": SERVER | {"_calling", "_server.sharding", "common", "worker"},
-    "_server.sharding": SERVER - {"_ipc"} | {"_calling"},  # the server gives it a replica
-    "_server.relay": SERVER | {"_calling", "_server", "machines"},
+    "_server": SERVER | {"_calling", "_server.groups", "common", "worker"},
+    "_server.groups": SERVER - {"_ipc"} | {"_calling"},  # the server gives it a replica
+    "_server.shared_node": SERVER | {"_calling", "_server", "machines"},
     "_server.tasks": {"_calling", "_ipc", "machines"},
     "_server.web": {"_config", "_ipc"},  # asks its node for the status
     "_server.zookeeper": {"__init__", "_commands", "_config", "client", "machines"},
     "_node": {"_calling", "_commands", "_config", "_ipc", "machines", "worker"}
-    | {"_server", "_server.relay", "_server.tasks", "_server.web"},
+    | {"_server", "_server.shared_node", "_server.tasks", "_server.web"},
     "node": {"_calling", "_commands", "_config", "_node", "log", "machines", "worker"}
     | {"_node.optional_parts", "_server", "_server.tasks"},
     "_node.optional_parts": {"_config", "_server.tasks", "_server.zookeeper"},
-    "_node.command_line": {"_commands", "_config", "_config.files", "_node", "_server.sharding"},
+    "_node.command_line": {"_commands", "_config", "_config.files", "_node", "_server.groups"},
     "_node.deferred": {"node"},
     "raft": {"_commands", "_config", "_node.command_line", "_node.deferred", "_storage", "common"}
     | {"_node", "machines", "node", "protocol"},
@@ -61,18 +62,18 @@ LAYERS: dict[str, set[str]] = {
     "_legacy": set(),
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "_config.files", "raft"},  # runs real programs
-    "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"}
+    "_tools.console": {"_commands", "_config", "_ipc", "_server.groups", "_tools.data", "client"}
     | {"_consensus", "_calling.snapshots", "_storage", "machines"},
     "_tools.data": SERVER
     | {"_calling.snapshots", "machines"}
-    | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},
-    "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
+    | {"_server", "_server.groups", "_server.zookeeper", "_tools.replay", "client", "worker"},
+    "_tools.recover": {"_config", "_consensus", "_server.groups", "_storage"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node", "raft"}
     | {"_config.files"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
     "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
     | {"_calling", "_calling.snapshots", "log", "machines", "node", "worker"},
-    "cli": {"_config", "_server", "_server.sharding", "_storage", "raft"}
+    "cli": {"_config", "_server", "_server.groups", "_storage", "raft"}
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
     "run_raft": {"cli"},
     "__main__": {"cli"},
@@ -87,16 +88,30 @@ LAYERS: dict[str, set[str]] = {
     }
     | {"_legacy"},
 }
+# A layer that may import the commands may also import the data that they work on.
+LAYERS |= {name: below | {"_store"} for name, below in LAYERS.items() if "_commands" in below}
+
+# The only imports against the layers: a store builds its users and its observers itself.
+UPWARD = {
+    ("_store.databases", "_commands.acl.users"),
+    ("_store.field_expiry", "_commands.notifications.changes"),
+    ("_store.store", "_commands.notifications.changes"),
+    ("_store.store", "_commands.notifications.channels"),
+}
 
 # Within these packages, a folder or module imports only those before it. Three modules of
 # `machine_writes` have places of their own, because the proposer and the applier are built on them.
 ORDERS = {
     "machines": "_values _state _indexes _classes _execution _feed _versions",
     "_server": (
-        "host callbacks serving_loop deferred_call bounds consensus state link upgrades sharding "
+        "host callbacks serving_loop deferred_call bounds consensus state link upgrades groups "
         "dispatch machine_writes.routing writes digests reads memory machine_writes.change_set "
-        "machine_writes.apply apply snapshots cluster repair time_limits machine_writes shard "
+        "machine_writes.apply apply snapshots cluster repair time_limits machine_writes replica "
         "clients process"
+    ),
+    "_server.clients": (
+        "window client_state interfaces buffer_limits client_memory redaction slow_log "
+        "program.calls front connections features program sockets"
     ),
 }
 
@@ -104,15 +119,15 @@ ORDERS = {
 # line, its tools and the code for old levels may import the others too.
 ENTRY_POINTS = {
     "_commands.lua": "_commands.lua.interface",
-    "_server.relay": "_server.relay.shared_node",
-    "_server.sharding": "_server.sharding.interface",
+    "_server.shared_node": "_server.shared_node.shared_node",
+    "_server.groups": "_server.groups.interface",
     "_server.web": "_server.web.server",
     "_server.zookeeper": "_server.zookeeper.server",
 }
-# A node loads these only if its settings ask for them. Lua and sharding are always loaded (law 5).
+# A node loads these only if its settings ask for them. Lua and groups are always loaded (law 5).
 ON_DEMAND = (
-    "pyraft_fast._server.relay", "pyraft_fast._server.web", "pyraft_fast._server.zookeeper",
-    "pyraft_fast._server.sharding.launcher", "pyraft_fast._tools", "pyraft_fast.client",
+    "pyraft_fast._server.shared_node", "pyraft_fast._server.web", "pyraft_fast._server.zookeeper",
+    "pyraft_fast._server.groups.launcher", "pyraft_fast._tools", "pyraft_fast.client",
     "pyraft_fast.testing", "aiohttp", "prometheus_client",
 )  # fmt: skip
 PLAIN_NODE = """
@@ -131,7 +146,7 @@ CORE_STDLIB = {
 }  # fmt: skip
 
 
-ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "writes"}
+ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "replica", "writes"}
 ON_A_SYSTEM |= {"machine_writes", "time_limits"}
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
@@ -157,6 +172,7 @@ def arrows(path: Path) -> Iterator[tuple[str, int]]:
 def layer_of(module: str) -> str:
     module = module.replace("_legacy.machines", "machines").replace("_legacy.server", "_server")
     module = module.replace("_legacy.ready", "ready")
+    module = re.sub(r"^_legacy\.commands\.(behaviours|stripping)", "_store", module)
     module = re.sub(r"^_legacy\.(commands|rules)", "_commands", module)
     matches = [name for name in LAYERS if f"{module or '__init__'}.".startswith(f"{name}.")]
     assert matches, f"{module} belongs to no layer"
@@ -170,6 +186,7 @@ def test_layers_import_only_what_they_may() -> None:
         for layer in [layer_of(name_of(path))]
         for target, line in arrows(path)
         if layer_of(target) not in {layer, *BASE, *LAYERS[layer]}
+        and (name_of(path), target) not in UPWARD
     ]
     assert not wrong
 
@@ -193,13 +210,13 @@ def test_each_folder_imports_only_those_before_it(package: str) -> None:
 
     def rank(module: str) -> int:
         """Modules that are not listed come last."""
-        path = module.partition(".")[2]
+        path = module.removeprefix(f"{package}.")
         name = path if path in order else path.partition(".")[0]
         return order.index(name) if name in order else len(order)
 
     wrong = [
         f"{path}:{line} imports {target}"
-        for path in (PACKAGE / package).rglob("*.py")
+        for path in PACKAGE.joinpath(*package.split(".")).rglob("*.py")
         for target, line in arrows(path)
         if target.startswith(f"{package}.") and rank(target) > rank(name_of(path))
     ]
@@ -242,7 +259,9 @@ def test_a_shard_knows_neither_its_front_nor_sockets() -> None:
         if layer_of(name_of(path)) != "_server" or path.parent.name == "process":
             continue
         found = {target for target, _ in arrows(path) if target.startswith("_server.process")}
-        if path.parent.name != "clients" and path.name != "child.py":  # its pipe is a socket
+        if (
+            not name_of(path).startswith("_server.clients") and path.name != "child.py"
+        ):  # its pipe is a socket
             found |= {target for target, _ in arrows(path) if target.startswith("_server.clients")}
             found |= {target for target, _ in imports(path)} & SOCKETS
         assert not found, f"{name_of(path)} imports {found}: is it in the right folder?"

@@ -2,8 +2,8 @@
 
 import re
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.types import LongList
+from pyraft_fast._store import rules
+from pyraft_fast._store.types import LongList
 from tests import ROOT
 from tests.support.sources import CYTHON, PYTHON
 from tests.support.thresholds import REPLICATED, SHIPPED, using

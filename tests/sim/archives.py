@@ -11,10 +11,10 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.envelope import ONCE, inner_command
-from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.digests.running_digest import OFF, RunningDigest
 from pyraft_fast._storage.snapshot import write_snapshot
+from pyraft_fast._store.codes import freeze
 from pyraft_fast._tools.data import log
 from pyraft_fast._tools.data.archive import backup_name, entries_name
 from pyraft_fast._tools.data.rewind import NEVER, find_moment

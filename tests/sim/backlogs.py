@@ -6,8 +6,8 @@ import re
 from typing import Final
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.rules import MOMENTS
-from pyraft_fast._commands.state.script_limits import BASE_STEPS
+from pyraft_fast._store.rules import MOMENTS
+from pyraft_fast._store.script_limits import BASE_STEPS
 from tests.sim.kinds import Client, Kind
 
 JOBS: Final = 300

@@ -549,7 +549,7 @@ LOANS: Final[list[Bug]] = [
     bug(
         "loan-ignores-deadlines",
         "a holder reads at the time of its loan although a key is about to expire",
-        ("_server.shard.turn:Turn.lease", "if horizon_ms and not", "if False and not"),
+        ("_server.replica.turn:Turn.lease", "if horizon_ms and not", "if False and not"),
     ),
     bug(
         "loan-to-observer",

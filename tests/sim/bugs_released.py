@@ -53,7 +53,7 @@ RELEASED: Final[list[Bug]] = [
         "wait-drops-answer",
         "a worker's time runs out while its write takes a job",
         (
-            "_server.clients.waiters:Waits.dismiss",
+            "_server.clients.features.waiters:Waits.dismiss",
             "waiter.is_trying and waiter.command.write",
             "False",
         ),
@@ -86,7 +86,7 @@ RELEASED: Final[list[Bug]] = [
             "_server.repair.repair:Repair._declare",
             "self._link.propose_control(declaration.words())",
             "self._host.engine.thread.service.shard.paths.proposer.write_ahead("
-            "declaration.words(), __import__('pyraft_fast')._commands.targets.SYSTEM_TARGET)",
+            "declaration.words(), __import__('pyraft_fast')._store.targets.SYSTEM_TARGET)",
         ),
         seeds=52,
     ),

@@ -80,7 +80,7 @@ SESSIONS: Final[list[Bug]] = [
         "carried-write-forgotten",
         "a snapshot brings back no numbers of writes",
         (
-            "_commands.state.databases:Databases.load",
+            "_store.databases:Databases.load",
             "return self.enter(number)",
             'return self.enter("none" if number == "sessions" else number)',
         ),
@@ -173,7 +173,7 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-unapplied",
         "a read by the lease that shows does not wait for what the lease covers",
-        ("_server.shard.turn:Turn.lease", "if index != self._applier.index", "if False"),
+        ("_server.replica.turn:Turn.lease", "if index != self._applier.index", "if False"),
         seeds=300,
     ),
     bug(
@@ -185,7 +185,7 @@ READS: Final[list[Bug]] = [
         "direct-read-unchecked",
         "a read in its caller's thread does not ask whether the data are current",
         (
-            "_server.clients.direct:DirectReads._admits",
+            "_server.clients.program.direct:DirectReads._admits",
             "bool(level.is_current is not None and level.is_current())",
             "True",
         ),
@@ -230,7 +230,7 @@ ANSWERS: Final[list[Bug]] = [
         "expiry-by-local-clock",
         "keys end by the clock of the node that applies, not by the entry's time",
         (
-            "_commands.state.store:Store.begin",
+            "_store.store:Store.begin",
             "self.now_ms = self.entry_ms = time_ms\n",
             f"self.now_ms = self.entry_ms = time_ms = {SERVICE}.system.wall_ms()\n",
         ),

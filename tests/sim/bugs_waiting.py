@@ -6,7 +6,7 @@ from typing import Final
 
 from tests.sim.bug import SERVICE, Bug, bug
 
-_WAITS: Final = "_server.clients.waiters:Waits."
+_WAITS: Final = "_server.clients.features.waiters:Waits."
 
 WAITING: Final[list[Bug]] = [
     bug(
@@ -31,7 +31,7 @@ WAITING: Final[list[Bug]] = [
         "asleep-behind-snapshot",
         "a blocked client misses elements that a snapshot brought",
         (
-            "_server.shard.paths:PathSubsystem.snapshot_loaded",
+            "_server.replica.paths:PathSubsystem.snapshot_loaded",
             "self._dispatch_table.waits.all_touched()",
             "pass",
         ),
@@ -59,7 +59,7 @@ MESSAGES: Final[list[Bug]] = [
         "subscribed-before-applied",
         "a subscription begins before its node has what was acknowledged",
         (
-            "_server.clients.subscriptions:subscribe",
+            "_server.clients.features.subscriptions:subscribe",
             "front.reader.catch_up().add_serving_callback(",
             "(lambda _: front.loop.call_soon(_begin, connection, words, None))(",
         ),
@@ -73,7 +73,7 @@ TRANSACTIONS: Final[list[Bug]] = [
         "exec-by-own-memory",
         "a node looks whether a watch is whole only where its own client waits for the verdict",
         (
-            "_server.clients.watches:ClientWatches._execute",
+            "_server.clients.features.watches:ClientWatches._execute",
             "is_whole = all(",
             "is_whole = transaction is None or all(",
         ),
@@ -83,7 +83,7 @@ TRANSACTIONS: Final[list[Bug]] = [
         "watch-made-whole-again",
         "a second WATCH of a client mends a watch that is broken",
         (
-            "_server.clients.watches:ClientWatches.watch",
+            "_server.clients.features.watches:ClientWatches.watch",
             "is_new = number not in known.databases",
             "is_new = 1",
         ),
@@ -92,13 +92,13 @@ TRANSACTIONS: Final[list[Bug]] = [
     bug(
         "exec-behind-a-change",
         "a change in place does not break a watch",
-        ("_commands.state.watches:Watches.is_intact", "self._compare(key)", "pass"),
+        ("_store.watches:Watches.is_intact", "self._compare(key)", "pass"),
         # Built-in writes end a watch themselves. `test_watches.py` covers a program's handlers.
         kinds=("transactions",),
     ),
 ]
 
-_GROUP: Final = "_commands.types.streams:ConsumerGroup."
+_GROUP: Final = "_store.types.streams:ConsumerGroup."
 _FORGET: Final = "known.consumer.pending.discard(entry_id)"
 
 STREAMS: Final[list[Bug]] = [
@@ -118,7 +118,7 @@ STREAMS: Final[list[Bug]] = [
         "entry-passed-over",
         "a group takes all entries for read that there are, not those that it gave out",
         (
-            "_commands.types.streams:Stream.read_up_to",
+            "_store.types.streams:Stream.read_up_to",
             "group.last_id = entries[-1][0]",
             "group.last_id = self.last_id",
         ),

@@ -15,9 +15,6 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._commands.envelope import ONCE, inner_command
-from pyraft_fast._commands.state.codes import freeze
-from pyraft_fast._commands.state.computed import COMPUTED
-from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._legacy.rules import MACHINE_CATALOG
@@ -28,6 +25,9 @@ from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftWork, Role
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.link.restarts import DEATHS_MAX
+from pyraft_fast._store.codes import freeze
+from pyraft_fast._store.computed import COMPUTED
+from pyraft_fast._store.watches import EXEC
 from pyraft_fast.errors import InvariantError, StorageError
 from tests.sim.lines import is_surprised
 from tests.sim.loans import Loans

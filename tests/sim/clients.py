@@ -5,11 +5,11 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast._commands.state.rules import HASHED_REPEATS
-from pyraft_fast._commands.state.watches import EXEC, WATCH
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native._resp import ReplyParser
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
+from pyraft_fast._store.rules import HASHED_REPEATS
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.watches import EXEC, WATCH
 from pyraft_fast.errors import (
     SURELY_NOT,
     Forgotten,

@@ -14,10 +14,10 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._consensus.transport import snapshots
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future
 from tests.sim.clients import WATCH_SECONDS

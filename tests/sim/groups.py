@@ -22,13 +22,13 @@ from unittest.mock import patch
 
 from pyraft_fast import Machine, write
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.rules import TAGGED_SCALARS
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
-from pyraft_fast._server.sharding import agent, chunks, edits, links, mover
-from pyraft_fast._server.sharding.slots import ALL
-from pyraft_fast._server.sharding.state import FROZEN
+from pyraft_fast._server.groups import agent, chunks, edits, links, mover
+from pyraft_fast._server.groups.slots import ALL
+from pyraft_fast._server.groups.state import FROZEN
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.rules import TAGGED_SCALARS
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.machines._machines import Machines
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge

@@ -18,8 +18,8 @@ from msgspec.msgpack import decode
 
 from pyraft_fast import Index, Machine, Stored, Table, read, write
 from pyraft_fast._commands.envelope import session_name, unwrap_answer, wrap_answer
-from pyraft_fast._commands.state.rules import MOMENTS
-from pyraft_fast._commands.words import raw
+from pyraft_fast._store.rules import MOMENTS
+from pyraft_fast._store.words import raw
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol._plain import pack_plain, unpack_plain
 from tests.sim.kinds import Client, Kind

@@ -27,7 +27,9 @@ class Subscription:
         self.asked = asked
         self.confirmed = 0.0
         self.texts: list[str] = []
-        self.held = 0  # how many came with the confirmation; see `_server.clients.subscriptions`
+        self.held = (
+            0  # how many came with the confirmation; see `_server.clients.features.subscriptions`
+        )
         self.has_ended = False  # the node ended it, so later messages may be missing
         line.heard = self.receive
 

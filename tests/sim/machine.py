@@ -17,7 +17,6 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus import __main__ as main
 from pyraft_fast._ipc import ring as ring_module
@@ -29,6 +28,7 @@ from pyraft_fast._server.link import child as child_module
 from pyraft_fast._server.process import service as service_module
 from pyraft_fast._server.serving_loop import ServingLoop
 from pyraft_fast._storage import snapshot as snapshot_module
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import StorageError, fatal_errors
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines

@@ -13,7 +13,6 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state import footprint
 from pyraft_fast._consensus import disk_space, node
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.transport import sender, snapshots
@@ -23,17 +22,18 @@ from pyraft_fast._raft import replication
 from pyraft_fast._raft.work import RaftConfig
 from pyraft_fast._server.apply import applier
 from pyraft_fast._server.bounds import bounds
-from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.clients.features import subscriptions
 from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.link import requests
 from pyraft_fast._server.machine_writes import driver as write_driver
 from pyraft_fast._server.reads import queue as reads
-from pyraft_fast._server.shard import log as log_subsystem
+from pyraft_fast._server.replica import log as log_subsystem
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots import snapshot as serving_snapshot
 from pyraft_fast._server.writes import flow, propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
+from pyraft_fast._store import footprint
 from pyraft_fast.errors import ClusterDown
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, retries, seats, znodes

@@ -9,13 +9,13 @@ from uuid import UUID
 
 from pyraft_fast._commands.handlers.databases import callers_database
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.rules import (
+from pyraft_fast._commands.versions import version
+from pyraft_fast._store.rules import (
     HELD_CONTAINERS,
     JSON_VALUES,
     SEPARATE_PARTS,
     STORED_ENUMS,
 )
-from pyraft_fast._commands.versions import version
 from pyraft_fast.raft import Key, write_handler
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.msgpack import decode
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.call_watch import POLL_SECONDS
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.machine_writes.driver import BATCH_SLICE_SECONDS
+from pyraft_fast._server.time_limits.leader_watch import WARY_SECONDS
 from pyraft_fast._server.time_limits.suspects import TIMER_FOR
-from pyraft_fast._server.time_limits.takeover import WARY_SECONDS
+from pyraft_fast._store import rules
 from pyraft_fast._tools.console import status
 from pyraft_fast.errors import fatal_errors
 from pyraft_fast.future import Future

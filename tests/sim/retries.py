@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast._calling import operation, sessions
 from pyraft_fast._calling.program import ProgramSender
-from pyraft_fast._commands.state.rules import TYPED_REPEATS
+from pyraft_fast._store.rules import TYPED_REPEATS
 from pyraft_fast.errors import SURELY_NOT, TooLate
 from pyraft_fast.raft import Key, write_handler
 from tests.sim.kinds import Kind

@@ -14,7 +14,6 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.dialer import CONNECT_SECONDS_MAX
 from pyraft_fast._native._entry import KIND_CONFIG
@@ -22,6 +21,7 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
 from pyraft_fast._storage import snapshot
+from pyraft_fast._store.codes import freeze
 from tests import IS_COMPILED, SHIPPED_SIZES
 from tests.sim import checks, features, patches
 from tests.sim.archives import Archive

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data.eviction import Policy
-from pyraft_fast._commands.state.footprint import Footprint
+from pyraft_fast._store.footprint import Footprint
 from tests.sim import Options
 from tests.sim.patches import ACTIVE
 from tests.sim.run import Simulation

@@ -6,13 +6,13 @@ from collections import Counter
 import pytest
 
 from pyraft_fast._commands.versions import version
-from pyraft_fast._server.clients import transactions
+from pyraft_fast._server.clients.features import transactions
+from pyraft_fast._server.groups import chunks, edits, links
+from pyraft_fast._server.groups.agent import Agent
+from pyraft_fast._server.groups.edits import EditRecorder
+from pyraft_fast._server.groups.moves import Moves
+from pyraft_fast._server.groups.router import DirtyKeys, Router
 from pyraft_fast._server.process.groups import GroupReplica
-from pyraft_fast._server.sharding import chunks, edits, links
-from pyraft_fast._server.sharding.agent import Agent
-from pyraft_fast._server.sharding.edits import EditRecorder
-from pyraft_fast._server.sharding.moves import Moves
-from pyraft_fast._server.sharding.router import DirtyKeys, Router
 from tests.sim.groups import GroupPair, simulate
 from tests.support.samples import IS_LONG, sample
 from tests.unit.raft.invariants import Broken

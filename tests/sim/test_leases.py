@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Leases, Machine, Table, read, write
-from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.state.agreement import AGREE, LEVEL
+from pyraft_fast._store import ttl_pause
+from pyraft_fast._store.agreement import AGREE, LEVEL
 from pyraft_fast.machines._machines import Machines
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing._programs import BuiltIn

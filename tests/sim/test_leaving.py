@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from pyraft_fast._server.shard import turn
+from pyraft_fast._server.replica import turn
 from tests.sim.machine import Machine
 from tests.sim.scene import QuietCluster
 from tests.support.samples import sample

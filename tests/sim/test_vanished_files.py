@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast.future import Future
 from tests.sim.machine import Machine
 from tests.sim.scene import QuietCluster

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.words import text
 
 BINARY = text(Random(1).randbytes(20_000))
 EMOJI = "\N{PARTY POPPER}" + "word " * 200

@@ -16,14 +16,12 @@ from typing import Any
 
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.notifications.channels import Channels
-from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._native import _entry, _resp
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.clients.connection import Connection
-from pyraft_fast._server.clients.dispatcher import Dispatcher
+from pyraft_fast._server.clients.connections.connection import Connection
+from pyraft_fast._server.clients.features.transactions import Transaction, discard
 from pyraft_fast._server.clients.front import Front
-from pyraft_fast._server.clients.transactions import Transaction, discard
+from pyraft_fast._server.clients.sockets.dispatcher import Dispatcher
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.output import OutputStage
@@ -34,6 +32,8 @@ from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.computed import Executor
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel

@@ -19,7 +19,7 @@ import pytest
 
 from pyraft_fast import common, errors, raft
 from pyraft_fast._commands.table import CALLBACKS
-from pyraft_fast._server.clients import connection_commands
+from pyraft_fast._server.clients.features import connection_commands
 from pyraft_fast.node import RaftNode
 from pyraft_fast.worker.worker import MergedWorker, Worker
 from tests import ROOT

@@ -7,7 +7,7 @@ from typing import Final
 
 from pyraft_fast._commands.spec import CONNECTION, SPECS, CommandSpec
 from pyraft_fast._commands.table import Table
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 
 CATEGORIES: Final = (
     "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap",

@@ -32,9 +32,9 @@ from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.shutdown import siblings_of
 from pyraft_fast._commands.raft_spellings import respelled
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
-from pyraft_fast._commands.types import RedisSet
-from pyraft_fast._commands.words import Reply, Words, arity_error, integer
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._store.types import RedisSet
+from pyraft_fast._store.words import Reply, Words, arity_error, integer
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Words
 from pyraft_fast.protocol.replies import Status
 
 

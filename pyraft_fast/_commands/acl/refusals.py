@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast._commands.acl.user import CHANNEL, COMMAND, KEY, OPTION, Denial
-from pyraft_fast._commands.state import rules
+from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError, NoPerm, RaftException
 
 _REFUSED: Final = {

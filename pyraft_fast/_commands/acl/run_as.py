@@ -19,8 +19,8 @@ from pyraft_fast._commands.acl.user import OPTION, Denial, User, knows_all
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.growth import of_wrapped
 from pyraft_fast._commands.spec import ADMIN, SPECS, Commands, built_in
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, NoPerm, RaftException
 
 COMMANDS: Final = Commands("scripting")

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import USER_CHARS_MAX
 from pyraft_fast._commands.spec import BOTH, CHANGES, READS, CommandSpec
-from pyraft_fast._commands.words import Words, glob, raw
+from pyraft_fast._store.words import Words, glob, raw
 from pyraft_fast.errors import CommandError
 
 ALL: Final = "@all"

@@ -21,9 +21,9 @@ from pyraft_fast._base.limits import USERS_CHARS_MAX, USERS_MAX
 from pyraft_fast._commands.acl.denials import Denials
 from pyraft_fast._commands.acl.user import Denial, User, hash_of, knows_all
 from pyraft_fast._commands.spec import built_in
-from pyraft_fast._commands.state.interfaces import Database, NamedDatabases
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.passwords import passwords_in, trim
+from pyraft_fast._store.interfaces import Database, NamedDatabases
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, RaftException, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status

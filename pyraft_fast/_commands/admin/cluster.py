@@ -3,7 +3,7 @@
 The leader appears as the master of all 16384 slots, and the others as its replicas. Every node
 accepts every command, so clients are free to ignore this.
 
-With several groups, `_server.sharding.commands` replaces the handlers of this module.
+With several groups, `_server.groups.commands` replaces the handlers of this module.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import NodeInfo, is_down, is_removed, split_addr
 from pyraft_fast._commands.spec import ADMIN, Commands, built_in, sub, unbound
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._routing import slot_of
+from pyraft_fast._store.words import (
     Words,
     cited,
     integer,
     option,
     raw,
 )
-from pyraft_fast._native._routing import slot_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 
@@ -188,7 +188,7 @@ SUBCOMMANDS: Final = (
     sub("KEYSLOT name", "Returns the slot of a key.", _keyslot),
     sub("COUNTKEYSINSLOT slot", "Counts the keys of a slot.", _count_keys),
     sub("HELP", "Lists the subcommands.", _help),
-    # Only a cluster of several groups has the rest; see `_server.sharding.commands`.
+    # Only a cluster of several groups has the rest; see `_server.groups.commands`.
     sub("GETKEYSINSLOT slot count", "Lists the keys of a slot."),
     sub("MIGRATESLOTS [argument ...]", "Moves slots to another group.", acl=ADMIN),
     sub("GETSLOTMIGRATIONS", "Lists recent moves of slots.", acl=ADMIN),

@@ -16,7 +16,7 @@ from pyraft_fast._commands.admin.key_specs import key_specs, keys_and_flags
 from pyraft_fast._commands.lua.interface import is_callable_from_script
 from pyraft_fast._commands.spec import SPECS, Commands, CommandSpec, Source, sub
 from pyraft_fast._commands.syntax import NO_KEYS, pieces
-from pyraft_fast._commands.words import Words, glob, option
+from pyraft_fast._store.words import Words, glob, option
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
 

@@ -21,17 +21,17 @@ from pyraft_fast._commands.admin.shared_settings import (
     has_sentinel_clients,
 )
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
-from pyraft_fast._commands.state.rules import SCRIPT_BUDGETS
-from pyraft_fast._commands.state.script_limits import BASE_STEPS, base_steps
-from pyraft_fast._commands.words import (
+from pyraft_fast._config.settings import SETTINGS, Setting, Settings
+from pyraft_fast._security.files import check_change
+from pyraft_fast._store.rules import SCRIPT_BUDGETS
+from pyraft_fast._store.script_limits import BASE_STEPS, base_steps
+from pyraft_fast._store.words import (
     Reply,
     Words,
     glob,
     option,
     syntax_error,
 )
-from pyraft_fast._config.settings import SETTINGS, Setting, Settings
-from pyraft_fast._security.files import check_change
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status

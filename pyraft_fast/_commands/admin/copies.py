@@ -1,6 +1,7 @@
 """WAIT and WAITAOF, which count the nodes that have every acknowledged write.
 
-These handlers answer with what a majority guarantees. `_server.clients.replicas` waits for more.
+These handlers answer with what a majority guarantees. `_server.clients.features.replicas` waits for
+more.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.words import OUT_OF_RANGE, Words, integer, positive
+from pyraft_fast._store.words import OUT_OF_RANGE, Words, integer, positive
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("generic")

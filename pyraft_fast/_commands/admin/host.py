@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Any, Protocol
 
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.table import Table
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Words
 from pyraft_fast.future import Future
 
 

@@ -56,8 +56,6 @@ from typing import Any, Final
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import Words, arity_error, subcommand_error
 from pyraft_fast._output.statistics import (
     CommandCounts,
     Histogram,
@@ -65,6 +63,8 @@ from pyraft_fast._output.statistics import (
     machine_write_times,
     other_stats,
 )
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import Words, arity_error, subcommand_error
 from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.protocol.replies import Status, Verbatim
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pyraft_fast._commands.spec import CHANGES, READS, CommandSpec
-from pyraft_fast._commands.types.sets import SetReply
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.types.sets import SetReply
+from pyraft_fast._store.words import Words
 from pyraft_fast.protocol.replies import Map, Status
 
 

@@ -10,19 +10,19 @@ from typing import Any, Final
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state.footprint import POOLS_PER_SECOND, table_bytes
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import SortedSet, Stream
-from pyraft_fast._commands.words import (
+from pyraft_fast._config.settings import NO_EVICTION
+from pyraft_fast._native._entry import Packed
+from pyraft_fast._native._memory import release
+from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store.footprint import POOLS_PER_SECOND, table_bytes
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import SortedSet, Stream
+from pyraft_fast._store.words import (
     Words,
     integer,
     option,
     syntax_error,
 )
-from pyraft_fast._config.settings import NO_EVICTION
-from pyraft_fast._native._entry import Packed
-from pyraft_fast._native._memory import release
-from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 
 COMMANDS: Final = Commands("server")

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from pyraft_fast._commands.acl.denials import DENIALS_MAX
-from pyraft_fast._commands.words import INT64_MAX, integer
 from pyraft_fast._config.settings import memory, redis_choice
+from pyraft_fast._store.words import INT64_MAX, integer
 from pyraft_fast.errors import CommandError, ConfigError
 
 # These parsers accept what Redis accepts and use its error messages. Each returns the text that

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import DEFAULT, Users
-from pyraft_fast._commands.words import Words, integer
+from pyraft_fast._store.words import Words, integer
 from pyraft_fast.errors import CommandError, NoAuth, NoProto, RaftException
 
 PLAIN: Final = re.compile("[!-~]*")

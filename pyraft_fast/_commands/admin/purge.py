@@ -6,7 +6,7 @@ from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import ADMIN, ALL_KEYS, Commands
-from pyraft_fast._commands.words import Words, option, positive, syntax_error
+from pyraft_fast._store.words import Words, option, positive, syntax_error
 from pyraft_fast.future import Future
 
 COMMANDS: Final = Commands("cluster")

@@ -25,11 +25,12 @@ from pyraft_fast._commands.spec import (
     not_in_groups,
     sub,
 )
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.syntax import ANY
-from pyraft_fast._commands.words import (
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store import rules
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.codes import freeze
+from pyraft_fast._store.words import (
     Words,
     alone,
     arity_error,
@@ -39,7 +40,6 @@ from pyraft_fast._commands.words import (
     subcommand_error,
     syntax_error,
 )
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status

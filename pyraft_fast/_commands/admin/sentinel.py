@@ -1,8 +1,8 @@
 """SENTINEL: every node answers as a Sentinel would, so that Sentinel clients find the leader.
 
 The cluster appears as one master with replicas, and every member also appears as a Sentinel. This
-module only reports; Raft holds the elections. `_server.clients.sentinel_events` notifies clients of
-a new leader.
+module only reports; Raft holds the elections. `_server.clients.features.sentinel_events` notifies
+clients of a new leader.
 
 We stop naming a leader as soon as its link is down, even before an election. That is exactly when
 clients ask, and some would keep trying a dead master forever.
@@ -17,7 +17,7 @@ from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.info import DOWN_MS, NodeInfo, is_down, split_addr
 from pyraft_fast._commands.admin.shared_settings import SENTINEL_CLIENTS, has_sentinel_clients
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
-from pyraft_fast._commands.words import Words, arity_error, integer, option
+from pyraft_fast._store.words import Words, arity_error, integer, option
 from pyraft_fast.errors import CommandError, NoQuorum, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map, NilArray, Status

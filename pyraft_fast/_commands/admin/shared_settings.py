@@ -8,15 +8,15 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.state.script_limits import SHARED_SETTINGS
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
+from pyraft_fast._store.script_limits import SHARED_SETTINGS
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import Words
 
 SHARED: Final = frozenset({"notify_events"})  # fields of `Settings`
 STORE: Final = SHARED_SETTINGS
 SHARE: Final = "config set"  # the name of the entry
-# A key in the store, and the name for CONFIG; see `_server.clients.sentinel_events`.
+# A key in the store, and the name for CONFIG; see `_server.clients.features.sentinel_events`.
 SENTINEL_CLIENTS: Final = "sentinel-clients"
 
 

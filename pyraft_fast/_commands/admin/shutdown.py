@@ -40,7 +40,7 @@ def shut_down_safely(node: AdminHost) -> Future:
 
 
 def siblings_of(node: AdminHost) -> SiblingNodes | None:
-    """The other groups that stop with this node (`_server.sharding.siblings`), or None."""
+    """The other groups that stop with this node (`_server.groups.siblings`), or None."""
     router = node.command_gate.router
     return None if router is None else router.siblings
 

@@ -7,12 +7,12 @@ from typing import Any, Final
 
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import ADMIN, Commands
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._commands.state.kinds import read_kinds, split_store_name
-from pyraft_fast._commands.state.timer_holds import ALL, HOLDS, hold_name, holds_of, may_be_timer
 from pyraft_fast._commands.syntax import NO_KEYS
-from pyraft_fast._commands.words import Words, option, syntax_error
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.computed import outdate
+from pyraft_fast._store.kinds import read_kinds, split_store_name
+from pyraft_fast._store.timer_holds import ALL, HOLDS, hold_name, holds_of, may_be_timer
+from pyraft_fast._store.words import Words, option, syntax_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 

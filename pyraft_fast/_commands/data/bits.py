@@ -14,11 +14,11 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import find_string, overwrite, shown, size_for_write
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import Keys
-from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
 from pyraft_fast._native._keyspace import StringView
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Key, Store
+from pyraft_fast._store.words import Words, integer, option, raw, syntax_error
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("bitmap")

@@ -19,10 +19,10 @@ from pyraft_fast._base.limits import SCRIPT_STEPS_MAX
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.strings import find_string
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.types import Stream
-from pyraft_fast._commands.words import NOVALUES, Words, integer, option, read_scan
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.types import Stream
+from pyraft_fast._store.words import NOVALUES, Words, integer, option, read_scan
 from pyraft_fast.errors import CommandError
 
 Price = Callable[[Any, Words, Any], int]  # of the node, the command, and its reply or None

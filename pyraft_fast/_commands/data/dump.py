@@ -26,11 +26,6 @@ from pyraft_fast._commands.data.records import (
 from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
-from pyraft_fast._commands.state import codes, rules
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.state.stream_codes import freeze_head
-from pyraft_fast._commands.types import ExpiringHash, SortedSet, Stream, TreeNode
-from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.hashes import ExpiringFields
@@ -45,6 +40,11 @@ from pyraft_fast._rdb.values import (
     Value,
 )
 from pyraft_fast._rdb.writer import write_stream
+from pyraft_fast._store import codes, rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.stream_codes import freeze_head
+from pyraft_fast._store.types import ExpiringHash, SortedSet, Stream, TreeNode
+from pyraft_fast._store.words import Words, integer, option, raw, syntax_error
 from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
@@ -172,7 +172,7 @@ def _has_colliding_names(code: int, plain: Any) -> bool:
 
 
 def _is_long(store: Store, words: Words) -> bool:
-    """Whether this DUMP should run in steps; see `_server.clients.long_reads`."""
+    """Whether this DUMP should run in steps; see `_server.clients.features.long_reads`."""
     value = dict.get(store.data, words[1])
     return type(value) is Stream and value.entries.size > thresholds.dumped_stream_entries_max
 

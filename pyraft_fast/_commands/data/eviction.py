@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.words import Words, option, syntax_error
 from pyraft_fast._native._memory import Rng, Uses, sample
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.words import Words, option, syntax_error
 
 COMMANDS: Final = Commands("generic")
 EVICT: Final = "RAFT.EVICT"

@@ -13,8 +13,8 @@ from typing import Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.words import (
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.words import (
     INT64_MAX,
     Words,
     cited,

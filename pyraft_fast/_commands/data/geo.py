@@ -26,10 +26,10 @@ from pyraft_fast._commands.data.geohash import (
 from pyraft_fast._commands.data.zsets import do_zadd, keeps_all_scores, zset
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
-from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import Keys
-from pyraft_fast._commands.types import SortedSet
-from pyraft_fast._commands.words import Handler, Reply, Words, integer, number, option, syntax_error
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import SortedSet
+from pyraft_fast._store.words import Handler, Reply, Words, integer, number, option, syntax_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, Digits
 

@@ -11,7 +11,7 @@ import math
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.geohash import Area, decode, distance_within, least_distance
-from pyraft_fast._commands.types import SortedSet
+from pyraft_fast._store.types import SortedSet
 
 
 def nearest(

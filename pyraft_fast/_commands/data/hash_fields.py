@@ -10,11 +10,11 @@ from pyraft_fast._commands.data.hashes import hash_of
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import element
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.interfaces import Database
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import ExpiringHash
-from pyraft_fast._commands.words import Words, cited, integer, option
 from pyraft_fast._rdb.hashes import END_MS_MAX
+from pyraft_fast._store.interfaces import Database
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import ExpiringHash
+from pyraft_fast._store.words import Words, cited, integer, option
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("hash")

@@ -16,10 +16,13 @@ from pyraft_fast._commands.data.sums import typed_fraction, typed_integer
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import ITERATION, Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import ExpiringHash, FlatMap, Pairs, TreeNode
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._native._keyspace import PackedHash, StringView
+from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import ExpiringHash, FlatMap, Pairs, TreeNode
+from pyraft_fast._store.words import (
     INT64_MAX,
     NOVALUES,
     OUT_OF_RANGE,
@@ -34,9 +37,6 @@ from pyraft_fast._commands.words import (
     read_scan,
     syntax_error,
 )
-from pyraft_fast._native._entry_level import entry_allows
-from pyraft_fast._native._keyspace import PackedHash, StringView
-from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("hash")

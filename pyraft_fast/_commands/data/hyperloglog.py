@@ -20,14 +20,14 @@ from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.words import Words, raw
 from pyraft_fast._native._hll import (
     encode_dense,
     histogram,
     merge_dense,
     merge_sparse,
 )
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.words import Words, raw
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("hyperloglog")

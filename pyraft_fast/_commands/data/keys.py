@@ -14,11 +14,12 @@ from pyraft_fast._commands.data.strings import find_string
 from pyraft_fast._commands.noop import no_keys
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import ALL_KEYS, ITERATION, LINEAR, Commands, not_in_groups, sub
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.codes import clone
-from pyraft_fast._commands.state.store import Context, Key, Store
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream, TreeNode
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._entry_level import entry_allows
+from pyraft_fast._store import rules
+from pyraft_fast._store.codes import clone
+from pyraft_fast._store.store import Context, Key, Store
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, Stream, TreeNode
+from pyraft_fast._store.words import (
     Reply,
     Words,
     alone,
@@ -32,7 +33,6 @@ from pyraft_fast._commands.words import (
     syntax_error,
     text,
 )
-from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 

@@ -23,10 +23,13 @@ from pyraft_fast._commands.data import costs, quick_reads
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved
 from pyraft_fast._commands.spec import LINEAR, Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Key, Store
-from pyraft_fast._commands.types import LongList, RedisList
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._elements import places_of
+from pyraft_fast._native._keyspace import PackedList
+from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Key, Store
+from pyraft_fast._store.types import LongList, RedisList
+from pyraft_fast._store.words import (
     Words,
     arity_error,
     count_of,
@@ -37,9 +40,6 @@ from pyraft_fast._commands.words import (
     syntax_error,
     text,
 )
-from pyraft_fast._native._elements import places_of
-from pyraft_fast._native._keyspace import PackedList
-from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 

@@ -11,7 +11,7 @@ from decimal import Decimal, InvalidOperation
 from fractions import Fraction
 from typing import Final
 
-from pyraft_fast._commands.words import FLOAT_CHARS_MAX, NOT_FLOAT
+from pyraft_fast._store.words import FLOAT_CHARS_MAX, NOT_FLOAT
 from pyraft_fast.errors import CommandError
 
 INFINITE: Final = "increment would produce NaN or Infinity"

@@ -52,12 +52,12 @@ from pyraft_fast._commands.envelope import (
     with_deadline,
 )
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, unpinned
-from pyraft_fast._commands.state.copies import handed_out
-from pyraft_fast._commands.state.rules import HASHED_REPEATS, PACKED_REPEATS, TYPED_REPEATS
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Words, arity_error, integer
 from pyraft_fast._native._resp import encode
+from pyraft_fast._store.agreement import LEVEL_MIN, Agreement, unpinned
+from pyraft_fast._store.copies import handed_out
+from pyraft_fast._store.rules import HASHED_REPEATS, PACKED_REPEATS, TYPED_REPEATS
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Words, arity_error, integer
 from pyraft_fast.errors import (
     SURELY_NOT,
     CommandError,
@@ -73,7 +73,7 @@ from pyraft_fast.protocol._plain import unpack_plain
 from pyraft_fast.protocol.replies import BYPASS, NIL_ARRAY, Status, bypassed_bytes
 
 if TYPE_CHECKING:
-    from pyraft_fast._commands.state.store import Store
+    from pyraft_fast._store.store import Store
 
 COMMANDS: Final = Commands("cluster")
 

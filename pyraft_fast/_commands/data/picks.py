@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._base.limits import ARGC_MAX
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import OUT_OF_RANGE
 from pyraft_fast._native._elements import draw_keys, keys_at
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import OUT_OF_RANGE
 from pyraft_fast.errors import CommandError
 
 

@@ -16,9 +16,9 @@ from pyraft_fast._commands.data import lists
 from pyraft_fast._commands.data.lists import pop_left, pop_right
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.store import Context, Key, Store
-from pyraft_fast._commands.types import RedisList, SortedSet
-from pyraft_fast._commands.words import Handler, Words, integer, option, syntax_error
+from pyraft_fast._store.store import Context, Key, Store
+from pyraft_fast._store.types import RedisList, SortedSet
+from pyraft_fast._store.words import Handler, Words, integer, option, syntax_error
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 

@@ -2,7 +2,7 @@
 
 A message is a write that changes no data. The log delivers it to subscribers on all nodes in the
 same order. A cluster's only member has nobody to tell, so there it skips the log like any no-op.
-Subscriptions belong to connections; see `_server.clients.subscriptions`.
+Subscriptions belong to connections; see `_server.clients.features.subscriptions`.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from pyraft_fast._base.limits import FORWARD_BYTES_MAX
 from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Reply, Words, arity_error, cited, option, subcommand_error
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Reply, Words, arity_error, cited, option, subcommand_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 

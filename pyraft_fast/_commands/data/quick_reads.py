@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import Words, integer, option
 from pyraft_fast._native._entry import Packed
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import Words, integer, option
 
 ELEMENTS_MAX: Final = 1000  # which take well under a millisecond
 _PACKED: Final[type] = Packed  # mypyc looks an imported name up at each use

@@ -14,16 +14,16 @@ from collections.abc import Iterable
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.state import codes
-from pyraft_fast._commands.state.unstorable import parts
-from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, Stream
-from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._keyspace import storable_with_enums
 from pyraft_fast._rdb.hashes import END_MS_MAX
 from pyraft_fast._rdb.payload import TYPED_MARK, seal, split_typed
 from pyraft_fast._rdb.values import HASH, LIST, SET, STRING, Value
 from pyraft_fast._rdb.writer import write_value
+from pyraft_fast._store import codes
+from pyraft_fast._store.types import ExpiringHash, RedisList, RedisSet, Stream
+from pyraft_fast._store.unstorable import parts
+from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import BadPayload, ProtocolError, StorageError
 
 RECORD: Final = "record"  # the kind of a `Value` that holds a `Record`

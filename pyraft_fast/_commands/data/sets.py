@@ -18,10 +18,11 @@ from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first
 from pyraft_fast._commands.spec import ITERATION, LINEAR, Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.types import RedisSet, SetReply
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._keyspace import PackedSet
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.types import RedisSet, SetReply
+from pyraft_fast._store.words import (
     Words,
     count_of,
     glob,
@@ -32,7 +33,6 @@ from pyraft_fast._commands.words import (
     read_scan,
     syntax_error,
 )
-from pyraft_fast._native._keyspace import PackedSet
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("set")

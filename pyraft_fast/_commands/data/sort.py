@@ -14,10 +14,10 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.strings import is_string, shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet
-from pyraft_fast._commands.words import (
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import ExpiringHash, RedisList, RedisSet, SortedSet
+from pyraft_fast._store.words import (
     Words,
     byte_text,
     integer,
@@ -26,7 +26,7 @@ from pyraft_fast._commands.words import (
     raw,
     syntax_error,
 )
-from pyraft_fast._commands.words import text as text_of
+from pyraft_fast._store.words import text as text_of
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("generic")

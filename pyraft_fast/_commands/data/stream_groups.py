@@ -14,11 +14,12 @@ from pyraft_fast._commands.data.stream_ids import read_any, read_end, read_id, r
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import Stream
-from pyraft_fast._commands.types.streams import UNKNOWN, Consumer, ConsumerGroup
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._streams import shown_id
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import Stream
+from pyraft_fast._store.types.streams import UNKNOWN, Consumer, ConsumerGroup
+from pyraft_fast._store.words import (
     INT64_MAX,
     Words,
     byte_text,
@@ -27,7 +28,6 @@ from pyraft_fast._commands.words import (
     option,
     syntax_error,
 )
-from pyraft_fast._native._streams import shown_id
 from pyraft_fast.errors import BusyGroup, CommandError, NoGroup
 from pyraft_fast.protocol.replies import NIL_ARRAY, Status
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from pyraft_fast._commands.types.streams import ID_MAX, SEQUENCE_BITS, SEQUENCE_MAX
+from pyraft_fast._store.types.streams import ID_MAX, SEQUENCE_BITS, SEQUENCE_MAX
 from pyraft_fast.errors import CommandError
 
 WORD_CHARS_MAX: Final = 127

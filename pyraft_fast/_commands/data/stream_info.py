@@ -8,18 +8,18 @@ from typing import Final, TypeVar
 from pyraft_fast._commands.data.stream_groups import no_group_of_key, wrong_subcommand
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import Stream
-from pyraft_fast._commands.types.streams import UNKNOWN, Consumer, ConsumerGroup
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._streams import shown_id
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import Stream
+from pyraft_fast._store.types.streams import UNKNOWN, Consumer, ConsumerGroup
+from pyraft_fast._store.words import (
     Words,
     byte_text,
     integer,
     option,
     subcommand_error,
 )
-from pyraft_fast._native._streams import shown_id
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
 

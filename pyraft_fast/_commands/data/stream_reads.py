@@ -14,13 +14,13 @@ from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import element
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import Keys
-from pyraft_fast._commands.types import ByKey, Stream
-from pyraft_fast._commands.types.streams import ID_MAX, ConsumerGroup, Entry
-from pyraft_fast._commands.words import Words, integer, option, syntax_error
 from pyraft_fast._native._streams import shown_id
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import ByKey, Stream
+from pyraft_fast._store.types.streams import ID_MAX, ConsumerGroup, Entry
+from pyraft_fast._store.words import Words, integer, option, syntax_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 

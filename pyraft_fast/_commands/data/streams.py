@@ -14,19 +14,19 @@ from pyraft_fast._commands.data import quick_reads
 from pyraft_fast._commands.data.stream_ids import read_end, read_id, read_start
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.types import Stream
-from pyraft_fast._commands.types.streams import (
+from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._native._streams import shown_id
+from pyraft_fast._rdb.streams import BLOCK_ENTRIES
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.types import Stream
+from pyraft_fast._store.types.streams import (
     ID_MAX,
     SEQUENCE_BITS,
     SEQUENCE_MAX,
     Entry,
 )
-from pyraft_fast._commands.words import Words, arity_error, integer, option, syntax_error
-from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._native._streams import shown_id
-from pyraft_fast._rdb.streams import BLOCK_ENTRIES
+from pyraft_fast._store.words import Words, arity_error, integer, option, syntax_error
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 

@@ -18,10 +18,13 @@ from pyraft_fast._commands.noop import present
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_old, of_old_and_new
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import PAIRS, Keys
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
+from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Key, Store
+from pyraft_fast._store.words import (
     INT64_MIN,
     NOT_INTEGER,
     SMALL,
@@ -35,9 +38,6 @@ from pyraft_fast._commands.words import (
     syntax_error,
     text,
 )
-from pyraft_fast._native._keyspace import StringView, enum_value, raw_string
-from pyraft_fast._native._raw_text import RawText
-from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("string")

@@ -12,9 +12,9 @@ from pyraft_fast._commands.data import costs
 from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import is_string
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import Keys
-from pyraft_fast._commands.words import Reply, Words, integer, option, syntax_error, text
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Reply, Words, integer, option, syntax_error, text
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("string")

@@ -10,10 +10,10 @@ from decimal import MAX_PREC, Context, Decimal, InvalidOperation
 from math import isfinite
 from typing import Final
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import NOT_FLOAT
 from pyraft_fast._native._scalars import scalar_text
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import NOT_FLOAT
 from pyraft_fast.errors import CommandError
 
 # A program may have changed its thread's context, and differently on each node.

@@ -14,12 +14,12 @@ from typing import Any, Final, NoReturn
 
 from pyraft_fast._base.limits import NESTING_MAX
 from pyraft_fast._commands.spec import Commands, not_in_groups
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import TreeNode
-from pyraft_fast._commands.words import Words, arity_error, is_int64, raw, text
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._raw_text import decode_raw
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import TreeNode
+from pyraft_fast._store.words import Words, arity_error, is_int64, raw, text
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("tree")

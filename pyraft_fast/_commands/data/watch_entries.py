@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.state.watches import Watch
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.watches import Watch
+from pyraft_fast._store.words import Words
 from pyraft_fast.protocol.replies import Status
 
 

@@ -15,9 +15,9 @@ from pyraft_fast._commands.data.zrange import do_zrange
 from pyraft_fast._commands.data.zsets import zset
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
-from pyraft_fast._commands.state.store import Context, Key
-from pyraft_fast._commands.types import Pairs, RedisSet, SortedSet
-from pyraft_fast._commands.words import Words, integer, number, option, positive, syntax_error
+from pyraft_fast._store.store import Context, Key
+from pyraft_fast._store.types import Pairs, RedisSet, SortedSet
+from pyraft_fast._store.words import Words, integer, number, option, positive, syntax_error
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("sorted-set")

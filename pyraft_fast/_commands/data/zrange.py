@@ -17,10 +17,10 @@ from pyraft_fast._commands.data.lists import clip
 from pyraft_fast._commands.data.zsets import Ranked, ranks_of, zset_or_view
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Key, Store
-from pyraft_fast._commands.types import Pairs
-from pyraft_fast._commands.words import (
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Key, Store
+from pyraft_fast._store.types import Pairs
+from pyraft_fast._store.words import (
     FLOAT_CHARS_MAX,
     Words,
     byte_text,

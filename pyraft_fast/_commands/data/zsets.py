@@ -15,10 +15,12 @@ from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_highest, of_lowest
 from pyraft_fast._commands.spec import ITERATION, Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import Pairs, SortedSet
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._keyspace import PackedSortedSet
+from pyraft_fast._native._resp import float_digits
+from pyraft_fast._store import rules
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import Pairs, SortedSet
+from pyraft_fast._store.words import (
     INT64_MAX,
     OUT_OF_RANGE,
     Reply,
@@ -33,8 +35,6 @@ from pyraft_fast._commands.words import (
     read_scan,
     syntax_error,
 )
-from pyraft_fast._native._keyspace import PackedSortedSet
-from pyraft_fast._native._resp import float_digits
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
 

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
-from pyraft_fast._commands.state.rules import TYPED_RESULTS
-from pyraft_fast._commands.words import Words, arity_error, integer, number, raw, text
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._resp import float_digits
 from pyraft_fast._native._scalars import is_tagged_scalar, scalar_text
+from pyraft_fast._store.rules import TYPED_RESULTS
+from pyraft_fast._store.words import Words, arity_error, integer, number, raw, text
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import as_data
 

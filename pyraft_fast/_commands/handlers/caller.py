@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyraft_fast._commands.gate import Caller, Signature
-from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, RaftException
 
 

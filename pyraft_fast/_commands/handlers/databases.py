@@ -9,12 +9,12 @@ from __future__ import annotations
 from types import FunctionType
 from typing import Any
 
+from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._commands.fingerprint import package
 from pyraft_fast._commands.spec import HandlerT, mark
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.state.view import DataView
-from pyraft_fast._commands.targets import target_of
-from pyraft_fast._commands.words import Handler, Words
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.targets import target_of
+from pyraft_fast._store.words import Handler, Words
 
 
 def callers_database(handler: HandlerT) -> HandlerT:

@@ -15,9 +15,9 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.rules import STALE_ASSIGNMENTS
 from pyraft_fast._native._entry_level import entry_allows
 from pyraft_fast._native._keyspace import Keyspace
+from pyraft_fast._store.rules import STALE_ASSIGNMENTS
 
 
 class HeldContainer:

@@ -7,8 +7,8 @@ agreement, and the log never goes by a node's own program.
 from __future__ import annotations
 
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion, KeyLayout
 from pyraft_fast._commands.syntax import NO_KEYS, Keys
+from pyraft_fast._store.agreement import Agreement, HandlerVersion, KeyLayout
 
 
 def is_data_handler(spec: CommandSpec) -> bool:

@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands.spec import SPECS, CommandSpec
-from pyraft_fast._commands.state.handler_warnings import NUMERIC_NAME
 from pyraft_fast._commands.syntax import pieces
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._raw_text import decode_raw
+from pyraft_fast._store.handler_warnings import NUMERIC_NAME
+from pyraft_fast._store.words import Words
 
 NAMES: Final = ("field", "member")
 

@@ -12,12 +12,12 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast._base.limits import NESTING_MAX, REPLY_BYTES_MAX
-from pyraft_fast._commands.state.copies import copied
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream
-from pyraft_fast._commands.words import text
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast._native._scalars import is_tagged_scalar
+from pyraft_fast._store.copies import copied
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, Stream
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import CommandError, RaftException
 
 NO_RECORDS: Final = -1

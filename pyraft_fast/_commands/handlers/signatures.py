@@ -30,8 +30,8 @@ from pyraft_fast._commands.spec import (
     mark,
 )
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys
-from pyraft_fast._commands.words import Words
 from pyraft_fast._runtime.signatures import signature_of
+from pyraft_fast._store.words import Words
 
 KEY_MARK: Final = "the name of a key"
 Key: TypeAlias = Annotated[str, KEY_MARK]

@@ -28,7 +28,7 @@ finds adds 1,000 (`budget`).
     calls RPUSH for ever            no list             100 million     is stopped
     the same, called again          its own long list   100 million     is stopped as early
 
-`_commands.state.script_limits` explains why the last call gets nothing for that list.
+`_store.script_limits` explains why the last call gets nothing for that list.
 
 The way of a script
 -------------------

@@ -21,10 +21,10 @@ from typing import Any, Final
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.lua.sizes import count_elements, weigh
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import TreeNode
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._keyspace import StringView
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import TreeNode
 
 ELEMENT_STEPS: Final = 1000  # BullMQ takes about 400 to remove a job
 BOUNDED_STEPS_MAX: Final = 20_000  # the most that one command takes from the allowance

@@ -17,17 +17,17 @@ from pyraft_fast._commands.lua.budget import (
 from pyraft_fast._commands.lua.script_run import SCRIPT_COMMANDS, ScriptCommand, ScriptRun
 from pyraft_fast._commands.lua.sizes import weigh
 from pyraft_fast._commands.lua.values import as_parsed, parse
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.script_limits import (
+from pyraft_fast._native._raw_text import RawText, ValueFilter
+from pyraft_fast._native._resp import encode_within
+from pyraft_fast._store import rules
+from pyraft_fast._store.script_limits import (
     SHARED_SETTINGS,
     STOPPED,
     base_steps,
     extra_steps_at_stop,
 )
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.words import Words
-from pyraft_fast._native._raw_text import RawText, ValueFilter
-from pyraft_fast._native._resp import encode_within
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException
 
 GRANT_STEPS_MIN: Final = 50_000  # smaller amounts add up first, which spares short scripts the call

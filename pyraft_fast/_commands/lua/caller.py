@@ -9,7 +9,7 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.gate import Caller, Signature
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, RaftException
 
 UNKNOWN: Final = "Unknown Redis command called from script"

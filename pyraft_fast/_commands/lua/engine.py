@@ -24,13 +24,13 @@ from pyraft_fast._base.limits import (
 )
 from pyraft_fast._base.refusals import CompileError
 from pyraft_fast._commands.lua.values import as_parsed
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.words import Words, raw
-from pyraft_fast._commands.words import text as word_of
 from pyraft_fast._native._lua import NATIVE, LuaState, shortest_text, standard_library
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.compiled import mypyc_attr
+from pyraft_fast._store import rules
+from pyraft_fast._store.words import Words, raw
+from pyraft_fast._store.words import text as word_of
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 
 LOG_LINES_MAX: Final = 10  # for each run of a script

@@ -15,11 +15,12 @@ from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.lua.scripts import arguments_of, run
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.libraries import Function, Libraries, Library
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import RedisSet
-from pyraft_fast._commands.words import (
+from pyraft_fast._rdb.payload import dump_libraries, refuse_unlisted
+from pyraft_fast._store import rules
+from pyraft_fast._store.libraries import Function, Libraries, Library
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import RedisSet
+from pyraft_fast._store.words import (
     Words,
     cited,
     glob,
@@ -28,7 +29,6 @@ from pyraft_fast._commands.words import (
     raw,
     text,
 )
-from pyraft_fast._rdb.payload import dump_libraries, refuse_unlisted
 from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 

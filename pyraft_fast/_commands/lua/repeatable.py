@@ -11,11 +11,13 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._commands.data.costs import string_bytes
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.scans import HASHES, Scans, repeatable_page, whole_order
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.types import SortedSet, Stream
-from pyraft_fast._commands.words import (
+from pyraft_fast._native._elements import HashOrder
+from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store import rules
+from pyraft_fast._store.scans import HASHES, Scans, repeatable_page, whole_order
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.types import SortedSet, Stream
+from pyraft_fast._store.words import (
     Handler,
     Words,
     arity_error,
@@ -24,8 +26,6 @@ from pyraft_fast._commands.words import (
     raw,
     syntax_error,
 )
-from pyraft_fast._native._elements import HashOrder
-from pyraft_fast._native._raw_text import RawText
 from pyraft_fast.errors import CommandError
 
 ELEMENT_STEPS: Final = 10  # to copy one name and put it in order

@@ -26,15 +26,15 @@ from pyraft_fast._commands.lua.caller import UNKNOWN, ScriptCaller
 from pyraft_fast._commands.lua.engine import ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast._commands.spec import READ, CommandSpec, level_of
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.selection import run_in_other_database, select
-from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, ONE_KEY, Keys
-from pyraft_fast._commands.words import (
+from pyraft_fast._runtime.compiled import mypyc_attr
+from pyraft_fast._store import rules
+from pyraft_fast._store.selection import run_in_other_database, select
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.words import (
     Handler,
     Words,
 )
-from pyraft_fast._runtime.compiled import mypyc_attr
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 
@@ -76,7 +76,7 @@ class ScriptRun(ReplyJournal):
         self._tracks_uses: bool = store.changes.tracks_uses
         self._is_moving = False
         if may_write:
-            router: Any = self._gate.router  # a `_server.sharding.router.Router`, or None
+            router: Any = self._gate.router  # a `_server.groups.router.Router`, or None
             self._is_moving = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] | None = None  # by database, from the first scan
 

@@ -19,12 +19,15 @@ from pyraft_fast._commands.lua.budgeted_run import BudgetedRun
 from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine
 from pyraft_fast._commands.lua.script_run import ScriptRun
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state.repairs import SUSPENDED
-from pyraft_fast._commands.state.rules import NATIVE_LIBRARIES, SCRIPT_BUDGETS
-from pyraft_fast._commands.state.script_cache import sha_of
-from pyraft_fast._commands.state.script_limits import BASE_STEPS, record_stop
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.words import (
+from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
+from pyraft_fast._legacy.rules import ISOLATED_SCRIPTS
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store.repairs import SUSPENDED
+from pyraft_fast._store.rules import NATIVE_LIBRARIES, SCRIPT_BUDGETS
+from pyraft_fast._store.script_cache import sha_of
+from pyraft_fast._store.script_limits import BASE_STEPS, record_stop
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.words import (
     Reply,
     Words,
     arity_error,
@@ -33,9 +36,6 @@ from pyraft_fast._commands.words import (
     positive,
     subcommand_error,
 )
-from pyraft_fast._legacy.commands.scripts import OldRun, old_engines
-from pyraft_fast._legacy.rules import ISOLATED_SCRIPTS
-from pyraft_fast._output.loggers import get_logger
 from pyraft_fast.errors import (
     CommandError,
     NoScript,

@@ -6,7 +6,6 @@ from collections import deque
 from typing import Any, Final
 
 from pyraft_fast._commands.data.costs import STREAM_ENTRY_UNITS
-from pyraft_fast._commands.types import RedisSet, SetReply, SortedSet, Stream
 from pyraft_fast._native._keyspace import (
     PackedHash,
     PackedList,
@@ -16,6 +15,7 @@ from pyraft_fast._native._keyspace import (
     StringView,
 )
 from pyraft_fast._native._raw_text import RawText
+from pyraft_fast._store.types import RedisSet, SetReply, SortedSet, Stream
 
 DEPTH_MAX: Final = 5  # enough for the reply of XREADGROUP
 _SEQUENCES: Final[tuple[type, ...]] = (list, tuple, deque, SortedSet, RedisSet, SetReply)

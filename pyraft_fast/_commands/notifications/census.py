@@ -15,8 +15,8 @@ from typing import Annotated, Any, Final, NamedTuple
 from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
 from pyraft_fast._base.serialization import convert, one_of
 from pyraft_fast._commands.notifications.channels import KINDS, Channels, Query
-from pyraft_fast._commands.words import Reply
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._store.words import Reply
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.future import Future
 

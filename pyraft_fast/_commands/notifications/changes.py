@@ -12,10 +12,10 @@ from typing import Any, Final, Protocol, cast
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._commands.notifications.events import EXPIRED, GENERIC, HASH, KeyspaceEvents
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.state.interfaces import Key
 from pyraft_fast._commands.syntax import NO_KEYS, ONE_KEY
-from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._native._memory import UsageHandler, Uses
+from pyraft_fast._store.interfaces import Key
+from pyraft_fast._store.words import Handler, Words
 
 TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
 
@@ -45,7 +45,7 @@ class KeyObservers:
         # While a run of entries is applied: the calls to make at its end, each once.
         self.deferred: dict[Callable[[], None], None] | None = None
         self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
-        self.hides_expiry: Callable[..., bool] | None = None  # see `_server.sharding.router`
+        self.hides_expiry: Callable[..., bool] | None = None  # see `_server.groups.router`
         self.has_subscribers = False  # keyspace events have subscribers
         self.has_feed = False  # the program follows the changes of a machine
         self.evicted = 0  # keys evicted since this node started

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._base.limits import HELD_MESSAGES_MAX, PATTERN_STEPS_MAX
-from pyraft_fast._commands.words import raw
 from pyraft_fast._native._glob import Glob
 from pyraft_fast._native._resp import encode_into
+from pyraft_fast._store.words import raw
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Push
 

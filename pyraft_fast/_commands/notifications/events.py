@@ -17,12 +17,12 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.effects import POPS
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.state.interfaces import Database, Key
-from pyraft_fast._commands.types import RedisSet, SortedSet, Stream
-from pyraft_fast._commands.words import Handler, Words, raw
 from pyraft_fast._config.settings import EVENTS
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store.interfaces import Database, Key
+from pyraft_fast._store.types import RedisSet, SortedSet, Stream
+from pyraft_fast._store.words import Handler, Words, raw
 from pyraft_fast.protocol.replies import NIL_ARRAY
 
 logger = get_logger(__name__)

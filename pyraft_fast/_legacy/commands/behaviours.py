@@ -15,12 +15,12 @@ from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._commands.state.behaviour import Behaviour
-from pyraft_fast._commands.state.scans import HASHES
-from pyraft_fast._commands.words import integer
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import refuse_newer, restore_libraries
 from pyraft_fast._rdb.values import Value
+from pyraft_fast._store.behaviour import Behaviour
+from pyraft_fast._store.scans import HASHES
+from pyraft_fast._store.words import integer
 from pyraft_fast.errors import CommandError
 
 VERSIONS: Final = 1 << 31  # data versions that fit into a cursor of level 1

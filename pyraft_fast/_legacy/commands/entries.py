@@ -13,14 +13,14 @@ from pyraft_fast._commands.data.once import do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.envelope import inner_name
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, HandlerVersion, unpinned
-from pyraft_fast._commands.state.entries import do_repair
-from pyraft_fast._commands.state.rules import CHECKED_WRAPPERS
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.targets import SYSTEM_TARGET, database_of
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy import rules
+from pyraft_fast._store.agreement import LEVEL_MIN, Agreement, HandlerVersion, unpinned
+from pyraft_fast._store.entries import do_repair
+from pyraft_fast._store.rules import CHECKED_WRAPPERS
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.targets import SYSTEM_TARGET, database_of
+from pyraft_fast._store.words import Handler, Words
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
 GROUP_ENTRY: Final = "groups"

@@ -16,15 +16,15 @@ from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.lua.engine import Interpreter, LuaEngine, NoRoom
 from pyraft_fast._commands.lua.script_run import ScriptCommand, ScriptRun
 from pyraft_fast._commands.spec import level_of
-from pyraft_fast._commands.state.rules import SMALL_IMAGES
-from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Words, option
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.commands.lua.interpreters import (
     PythonLibrariesInterpreter,
     SharedInterpreter,
     WholeHeapInterpreter,
 )
+from pyraft_fast._store.rules import SMALL_IMAGES
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Words, option
 from pyraft_fast.errors import CommandError
 
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.pruning import prune_value
-from pyraft_fast._commands.state.store import Key, Store
-from pyraft_fast._commands.state.undo import put_entries_back
-from pyraft_fast._commands.state.unstorable import StorableTest, fault_of, snapshot_fault
-from pyraft_fast._commands.types import RedisList
+from pyraft_fast._store import rules
+from pyraft_fast._store.pruning import prune_value
+from pyraft_fast._store.store import Key, Store
+from pyraft_fast._store.types import RedisList
+from pyraft_fast._store.undo import put_entries_back
+from pyraft_fast._store.unstorable import StorableTest, fault_of, snapshot_fault
 
 STRIPPED_VALUE: Final = (
     "put a value that cannot be stored deep into a list or dict. All such values in it were "

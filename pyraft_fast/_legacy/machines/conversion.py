@@ -12,10 +12,10 @@ import zlib
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, cast
 
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.machines.values import Level3ValueType
 from pyraft_fast._native._elements import HashOrder
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._state.interfaces import ItemConversion
 from pyraft_fast.machines._state.tables import StoredDict

@@ -8,10 +8,10 @@ from enum import Enum
 from functools import cache
 from typing import Any, Final
 
-from pyraft_fast._commands.state.rules import EXACT_CLASSES, OWN_CODECS, STATED_EXPIRY
 from pyraft_fast._legacy.machines.factories import item_lacks_varying, word_lacks_varying
 from pyraft_fast._legacy.machines.former_codecs import former_type
 from pyraft_fast._legacy.machines.level9_codecs import level9_type
+from pyraft_fast._store.rules import EXACT_CLASSES, OWN_CODECS, STATED_EXPIRY
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._state.tables import StoredDict

@@ -25,9 +25,9 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.shape import Shape
 from pyraft_fast.machines._values import models, record_classes
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, Scalar
-from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.hints import Resolved, is_alias, unwrapped
 from pyraft_fast.machines._values.hooks import rebuilder
+from pyraft_fast.machines._values.opaque import Foreign
 from pyraft_fast.machines._values.plain import encode
 from pyraft_fast.machines._values.purpose import TRIAL, Purpose
 from pyraft_fast.machines._values.rare_codecs import Deque

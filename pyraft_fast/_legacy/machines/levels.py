@@ -8,7 +8,6 @@ from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, Final, NoReturn
 
-from pyraft_fast._commands.state.rules import EXACT_CLASSES, OWN_CODECS
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines import conversion, steps
 from pyraft_fast._legacy.machines.former_codecs import former_shape, former_type
@@ -21,6 +20,7 @@ from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.released import keep_fingerprints
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
 from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType, Level4ValueType
+from pyraft_fast._store.rules import EXACT_CLASSES, OWN_CODECS
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.method import Method, Parameter

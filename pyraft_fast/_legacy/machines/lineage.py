@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._legacy import rules
+from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._versions.compatibility import field_losses
 from pyraft_fast.machines._versions.lineage import Lineage

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Any, Final
 
-from pyraft_fast._commands.state.rules import REVISED_READY_WRITES
 from pyraft_fast._legacy import rules
+from pyraft_fast._store.rules import REVISED_READY_WRITES
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._classes.shape import Shape

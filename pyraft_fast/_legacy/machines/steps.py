@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines.conversion import conversion_of
 from pyraft_fast._legacy.machines.migration import replay_switch
+from pyraft_fast._store.kinds import SPARE
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.migrate_signals import TooManyItems
 from pyraft_fast.machines._state.transaction import MachineTransaction

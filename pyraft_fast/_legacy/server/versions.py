@@ -9,16 +9,7 @@ from typing import NoReturn
 import msgspec
 
 from pyraft_fast._commands.spec import Source, mark
-from pyraft_fast._commands.state.agreement import (
-    Agreement,
-    HandlerVersion,
-    Lacking,
-    key_of,
-    read_value,
-)
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast._commands.words import Words
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.commands.entries import early_pin
 from pyraft_fast._server.upgrades.chooser import Chooser
@@ -27,6 +18,15 @@ from pyraft_fast._server.upgrades.programs import Function
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import read_small
+from pyraft_fast._store.agreement import (
+    Agreement,
+    HandlerVersion,
+    Lacking,
+    key_of,
+    read_value,
+)
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.words import Words
 
 
 class ReplayingChooser(Chooser):

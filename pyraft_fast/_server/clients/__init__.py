@@ -53,26 +53,6 @@ Terms
 - A *worker* here is one of a web server's processes that share this node.
 - NOWHERE is the target after a refused SELECT. Data commands fail there.
 
-Connection commands
--------------------
-Their handlers get the connection in place of the node. `@COMMANDS.connection` takes the syntax, the
-release that introduced the command (Redis', for its commands), a summary, and flags such as these:
-
-    at_once          it need not wait for the connection's earlier commands
-    in_multi         after MULTI it runs instead of being queued
-    inline           it answers at once, so a transaction may queue it
-    before_auth      it needs no login
-    harmless         it may run before the node knows the current users
-    leaderless       likewise, but only if the node cannot catch up
-    before_joining   it may run before the node's group has joined its cluster
-    needs_data       it is held or refused like a read while the data cannot be used
-    gives_way        a program's handler of the same name replaces it
-    acl, fast        its ACL categories
-    access           the permission that it needs for its keys; with "", any will do
-    has_any_key      it uses keys that its arguments do not name
-    channels         the words that are channels
-    has_slot         its keys decide which group runs it
-
 Rules
 -----
 1. A connection's commands take effect, and are answered, in the order in which they arrived.
@@ -84,16 +64,11 @@ Rules
 
 The modules
 -----------
-    connecting      ports, acceptor, tls
-    one client      dispatcher (input), connection (output), connection_state, client_state,
-                    connection_commands
-    Python callers  calls, direct, workers
-    other groups    group_links
-    shared by all   front, interfaces
-    limits          window, reply_budget, buffer_limits, client_memory
-    users           permissions, startup_access
-    MULTI, WATCH    transactions, watches
-    long commands   parked, waiters, replicas, rdb_export, long_reads
-    messages        subscriptions, tracking, tracking_commands, sentinel_events
-    diagnostics     monitor, slow_log, redaction
+Each of these imports only those above it, except that all may use `program.calls`.
+
+    front and its parts   the register of clients, and the limits and logs that they share
+    connections/          one client's state and output
+    features/             transactions, subscriptions, blocking commands and the like
+    program/              calls from the program, and from a web server's other processes
+    sockets/              ports, TLS, and parsing a client's input
 """

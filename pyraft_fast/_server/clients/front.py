@@ -12,20 +12,20 @@ import os
 from collections.abc import Callable
 
 from pyraft_fast._base.limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
-from pyraft_fast._commands.state.store import Key
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.clients.buffer_limits import BufferLimits
-from pyraft_fast._server.clients.calls import CallQueue
 from pyraft_fast._server.clients.client_memory import ClientMemory
 from pyraft_fast._server.clients.interfaces import Client, WorkerClient
+from pyraft_fast._server.clients.program.calls import CallQueue
 from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.link.members import Members
 from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._store.store import Key
 from pyraft_fast.errors import TryAgain, Uncertain
 
 logger = get_logger(__name__)

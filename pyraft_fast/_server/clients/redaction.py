@@ -13,14 +13,14 @@ from functools import partial
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.envelope import split_envelope, wrap
-from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.watches import EXEC
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._native._keyspace import StringView
 from pyraft_fast._native._raw_text import RawText
 from pyraft_fast._output.redaction import REDACTED
-from pyraft_fast._server.sharding.interface import ENTRY as GROUPS_ENTRY
+from pyraft_fast._server.groups.interface import ENTRY as GROUPS_ENTRY
+from pyraft_fast._store.agreement import unpinned
+from pyraft_fast._store.watches import EXEC
+from pyraft_fast._store.words import Words
 
 ITEMS_SHOWN: Final = 10  # of a list among the arguments of a machine's command
 SECRETS: Final = {setting.config for setting in SETTINGS.values() if setting.secret}

@@ -12,7 +12,6 @@ import time
 from collections import deque
 from typing import Final, NamedTuple
 
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.clients.redaction import (
     SecretParameters,
@@ -20,6 +19,7 @@ from pyraft_fast._server.clients.redaction import (
     without_secret_arguments,
 )
 from pyraft_fast._server.dispatch.command_stats import NEVER_NS, Stopwatch
+from pyraft_fast._store.words import Words
 
 NO_PEER: Final = "0.0.0.0:0"  # not "", because Jedis parses the address of every entry
 WORDS_MAX: Final = 32

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.digests.monitor import DivergenceMonitor
@@ -16,6 +15,7 @@ from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast.future import Future
 
 

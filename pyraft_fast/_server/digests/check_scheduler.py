@@ -3,7 +3,7 @@
 Suppose a handler changes one item of a dict that has 100,000. Digesting the whole dict on each call
 would be too slow, so the handler's digest sees only a few items, and the key is added to its
 database's `unchecked` keys. This module proposes a FULL_CHECK entry with the oldest such keys. All
-nodes then digest them at the same index of the log (`_commands.state.full_checks`).
+nodes then digest them at the same index of the log (`_store.full_checks`).
 
 `unchecked` maps each key, oldest first, to the set of the handlers that have read it since its last
 check. Any of them may have changed the container in place.
@@ -22,9 +22,9 @@ from itertools import islice
 from typing import Any, Final
 
 from pyraft_fast._base.limits import KIB
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.full_checks import FULL_CHECK
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store import rules
+from pyraft_fast._store.full_checks import FULL_CHECK
+from pyraft_fast._store.store import Store
 
 VALUES_PER_SECOND: Final = 200_000  # checks then take 1 % of the time, or 3 % with enums
 KEYS_MAX: Final = 1000  # in one entry

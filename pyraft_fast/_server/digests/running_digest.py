@@ -21,9 +21,9 @@ from bisect import bisect_right
 from collections import deque
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._keyspace import DigestedCommand, mix
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._store.store import Store
 
 OFF: Final = "off"
 SAMPLED: Final = "sampled"

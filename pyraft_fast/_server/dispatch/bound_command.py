@@ -15,12 +15,12 @@ from pyraft_fast._commands.envelope import inner_name, is_wrapped
 from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.state.value_check import HAS_KEPT_CHANGES
-from pyraft_fast._commands.targets import SYSTEM_TARGET
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import DigestedCommand
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.dispatch.command_stats import CommandStats
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.value_check import HAS_KEPT_CHANGES
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import HandlerError, RaftException, failure_of_handler
 
 logger = get_logger(__name__)

@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._system import monotonic_ns, tick_ns
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException, text_of
 
 ALL_TIMED: Final = 64  # the first runs of a command

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sized
 from typing import Protocol, TypeAlias
 
-from pyraft_fast._commands.words import Words
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._store.words import Words
 from pyraft_fast.future import Future
 
 KeysByDatabase: TypeAlias = Mapping[int, Iterable[Hashable]]
 
 
 class BlockedClients(Protocol):
-    """The clients that wait in a command such as BLPOP. `clients.waiters` implements it."""
+    """The clients that wait in a command such as BLPOP. `clients.features.waiters` implements
+    it.
+    """
 
     @property
     def waiters(self) -> Sized:

@@ -16,10 +16,10 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import again, not_wrappable
 from pyraft_fast._commands.envelope import ONCE, inner_command, inner_length, inner_name
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.store import Context, Store
-from pyraft_fast._commands.words import Words
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.interfaces import BlockedClients
+from pyraft_fast._store.store import Context, Store
+from pyraft_fast._store.words import Words
 
 
 class CommandFinder(Protocol):

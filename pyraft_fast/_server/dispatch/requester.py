@@ -18,9 +18,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException
 
 EVER: Final = float("-inf")  # earlier than any time

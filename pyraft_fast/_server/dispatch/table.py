@@ -61,18 +61,7 @@ from pyraft_fast._commands.spec import (
     Source,
     spec_for,
 )
-from pyraft_fast._commands.state import agreement
-from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.copies import copy_small
-from pyraft_fast._commands.state.databases import name_in
-from pyraft_fast._commands.state.handler_warnings import OTHER_DATABASE
-from pyraft_fast._commands.state.rules import GROUPED_HANDLERS, TEXT_PINS
-from pyraft_fast._commands.state.selection import within
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._commands.syntax import ANY, NO_KEYS
-from pyraft_fast._commands.targets import NOWHERE, SYSTEM_TARGET, database_of, target_of, worker_of
-from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_bound_at, as_replayed
 from pyraft_fast._native._keyspace import DigestedCommand, OutcomeHandler, ReadHandler
 from pyraft_fast._native._raw_text import ValueFilter, decode_raw
@@ -80,8 +69,7 @@ from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, 
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.interfaces import BlockedClients
 from pyraft_fast._server.dispatch.once import wrap_once
-from pyraft_fast._server.host import Host
-from pyraft_fast._server.sharding.interface import (
+from pyraft_fast._server.groups.interface import (
     Router,
     confined_for_calls,
     confined_for_log,
@@ -89,7 +77,19 @@ from pyraft_fast._server.sharding.interface import (
     slot_checked,
     slot_checked_entry,
 )
+from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store import agreement
+from pyraft_fast._store.agreement import unpinned
+from pyraft_fast._store.copies import copy_small
+from pyraft_fast._store.databases import name_in
+from pyraft_fast._store.handler_warnings import OTHER_DATABASE
+from pyraft_fast._store.rules import GROUPED_HANDLERS, TEXT_PINS
+from pyraft_fast._store.selection import within
+from pyraft_fast._store.targets import NOWHERE, SYSTEM_TARGET, database_of, target_of, worker_of
+from pyraft_fast._store.value_check import writing
+from pyraft_fast._store.watches import EXEC, WATCH
+from pyraft_fast._store.words import Handler, Words
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.worker.worker import Worker
 

@@ -6,13 +6,13 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
-from pyraft_fast._commands.state.computed import system_command
 from pyraft_fast._ipc.pipe import ExecutedBatch, Ready
 from pyraft_fast._ipc.readiness import KEEP_LEAD
 from pyraft_fast._server.consensus import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.link.requests import Requests
 from pyraft_fast._server.link.restarts import Restarts
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._store.computed import system_command
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain
 from pyraft_fast.future import Future
 

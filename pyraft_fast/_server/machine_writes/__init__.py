@@ -87,7 +87,7 @@ When something fails
 
 The modules
 -----------
-All of them run in the serving thread. The entry's format is in `_commands.state.computed`.
+All of them run in the serving thread. The entry's format is in `_store.computed`.
 
     routing      on the caller's node: which batches must go to the leader
     pipeline     on the leader: the rules for the queue and the entries in flight, without I/O

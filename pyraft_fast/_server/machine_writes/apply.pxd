@@ -1,8 +1,8 @@
 cimport cython
 
 from pyraft_fast._commands.machine_call cimport source_of
-from pyraft_fast._commands.state.computed cimport Executor
-from pyraft_fast._commands.state.results cimport LoggedResult
+from pyraft_fast._store.computed cimport Executor
+from pyraft_fast._store.results cimport LoggedResult
 from pyraft_fast._native._entry cimport Header
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast._server.machine_writes.change_set cimport ChangeSet

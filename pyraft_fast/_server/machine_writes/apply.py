@@ -16,7 +16,12 @@ from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.machine_call import source_of
-from pyraft_fast._commands.state.computed import (
+from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._native._entry import HEADER_SIZE, CommandDecoder, Header
+from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._server.machine_writes.change_set import ChangeSet
+from pyraft_fast._server.writes.sessions import STALE, Sessions
+from pyraft_fast._store.computed import (
     ID,
     PARTS,
     SIGNATURE,
@@ -27,14 +32,9 @@ from pyraft_fast._commands.state.computed import (
     not_executed,
     outdate,
 )
-from pyraft_fast._commands.state.results import LoggedResult, unpack_results
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.targets import SYSTEM_TARGET
-from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast._native._entry import HEADER_SIZE, CommandDecoder, Header
-from pyraft_fast._native._keyspace import get_untracked
-from pyraft_fast._server.machine_writes.change_set import ChangeSet
-from pyraft_fast._server.writes.sessions import STALE, Sessions
+from pyraft_fast._store.results import LoggedResult, unpack_results
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast.errors import RaftException
 
 SIGNATURE_AT: Final = HEADER_SIZE + 1  # in a record, behind the word count of its first command

@@ -2,8 +2,8 @@ cimport cython
 
 from pyraft_fast._commands.data.once cimport Once
 from pyraft_fast._commands.envelope cimport NumberedWrite, inner_command, is_wrapped
-from pyraft_fast._commands.state.computed cimport Executor
-from pyraft_fast._commands.state.results cimport LoggedResult, read_result
+from pyraft_fast._store.computed cimport Executor
+from pyraft_fast._store.results cimport LoggedResult, read_result
 
 
 @cython.final

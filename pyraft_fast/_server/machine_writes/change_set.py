@@ -14,8 +14,8 @@ from typing import Any
 
 from pyraft_fast._commands.data.once import Once, again
 from pyraft_fast._commands.envelope import NumberedWrite, inner_command, is_wrapped
-from pyraft_fast._commands.state.computed import Executor, not_executed
-from pyraft_fast._commands.state.results import read_result, unpack_change_set
+from pyraft_fast._store.computed import Executor, not_executed
+from pyraft_fast._store.results import read_result, unpack_change_set
 from pyraft_fast.errors import RaftException
 
 

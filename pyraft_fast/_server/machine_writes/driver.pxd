@@ -1,8 +1,8 @@
 cimport cython
 
 from pyraft_fast._commands.envelope cimport NumberedWrite
-from pyraft_fast._commands.state.computed cimport Executor
-from pyraft_fast._commands.state.results cimport Result
+from pyraft_fast._store.computed cimport Executor
+from pyraft_fast._store.results cimport Result
 from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.apply.applier cimport Applier

@@ -19,10 +19,6 @@ from itertools import count
 from typing import Any, Final
 
 from pyraft_fast._commands.envelope import NumberedWrite
-from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, unpinned
-from pyraft_fast._commands.state.computed import MakeFailure, ResultHeader, count_parts
-from pyraft_fast._commands.state.rules import CHANGE_SETS
 from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
@@ -51,6 +47,10 @@ from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.time_limits.call_supervisor import CallSupervisor
 from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store import ttl_pause
+from pyraft_fast._store.agreement import LEVEL_MIN, unpinned
+from pyraft_fast._store.computed import MakeFailure, ResultHeader, count_parts
+from pyraft_fast._store.rules import CHANGE_SETS
 from pyraft_fast.errors import RaftException
 
 logger = get_logger(__name__)

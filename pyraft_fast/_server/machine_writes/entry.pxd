@@ -1,7 +1,7 @@
 cimport cython
 
 from pyraft_fast._commands.envelope cimport NumberedWrite
-from pyraft_fast._commands.state.results cimport Result, StoreChange
+from pyraft_fast._store.results cimport Result, StoreChange
 from pyraft_fast._server.machine_writes.routing cimport BatchedCall, CallTally
 
 cdef Py_ssize_t ITEM_BYTES

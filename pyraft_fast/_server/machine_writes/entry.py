@@ -19,17 +19,17 @@ from pyraft_fast._base.limits import KIB, MIB, RECORD_BYTES_MAX
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.envelope import NumberedWrite
 from pyraft_fast._commands.machine_call import BATCH, machine_call
-from pyraft_fast._commands.state.computed import PART, ResultHeader, system_command
-from pyraft_fast._commands.state.results import (
+from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
+from pyraft_fast._native._entry import ANY_SENDER, unpackb
+from pyraft_fast._server.machine_writes.routing import Calls, CallTally
+from pyraft_fast._store.computed import PART, ResultHeader, system_command
+from pyraft_fast._store.results import (
     Result,
     StoreChange,
     UsedNumbers,
     pack_change_set,
     pack_results,
 )
-from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
-from pyraft_fast._native._entry import ANY_SENDER, unpackb
-from pyraft_fast._server.machine_writes.routing import Calls, CallTally
 from pyraft_fast.errors import SURELY_NOT, RaftException, check
 from pyraft_fast.protocol._tracing import checked_trace
 

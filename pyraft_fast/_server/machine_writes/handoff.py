@@ -21,7 +21,6 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final
 
-from pyraft_fast._commands.state.computed import Delegation, ResultHeader
 from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.apply.applier import Applier
@@ -30,6 +29,7 @@ from pyraft_fast._server.machine_writes.pipeline import MachineWritePipeline
 from pyraft_fast._server.machine_writes.routing import Calls, NumberedBatch, batch_to_execute
 from pyraft_fast._server.upgrades.rollout import Rollout
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store.computed import Delegation, ResultHeader
 
 SILENCE_SECONDS_MAX: Final = 1.0
 

@@ -25,8 +25,6 @@ from typing import Final
 
 from pyraft_fast._base.limits import KIB, MIB
 from pyraft_fast._commands.envelope import NumberedWrite
-from pyraft_fast._commands.state.computed import ResultHeader
-from pyraft_fast._commands.state.results import StoreChange
 from pyraft_fast._ipc.pipe import BatchToExecute, ExecutedBatch
 from pyraft_fast._server.machine_writes.entry import (
     ENDED,
@@ -38,6 +36,8 @@ from pyraft_fast._server.machine_writes.entry import (
     is_same_session,
 )
 from pyraft_fast._server.writes.sessions import Sessions
+from pyraft_fast._store.computed import ResultHeader
+from pyraft_fast._store.results import StoreChange
 from pyraft_fast.errors import RaftException
 
 IN_FLIGHT_BYTES_MAX: Final = 8 * MIB  # no batch starts while more changes than this are in flight

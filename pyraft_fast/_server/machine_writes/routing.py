@@ -22,12 +22,12 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.machine_call import trace_of
-from pyraft_fast._commands.state.agreement import AGREE, unpinned
-from pyraft_fast._commands.state.watches import EXEC
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
-from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.pipe import BatchToExecute
+from pyraft_fast._store.agreement import AGREE, unpinned
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.watches import EXEC
+from pyraft_fast._store.words import Words
 
 # A transaction with WATCH is logged as one EXEC command that holds its writes. The position of such
 # a write is that of the EXEC, with the write's own number above these bits.

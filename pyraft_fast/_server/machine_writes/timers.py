@@ -21,10 +21,10 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import MachineVersions
-from pyraft_fast._commands.words import Words
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._output.unclaimed import log_failed_call
 from pyraft_fast._server.host import Host
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import Unavailable, printable, text_of
 from pyraft_fast.future import Future
 

@@ -13,11 +13,11 @@ from typing import Final
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.eviction import EVICT, Policy
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.targets import target_of
 from pyraft_fast._native._memory import Uses
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.targets import target_of
 from pyraft_fast.errors import CommandError
 
 KEYS_MAX: Final = 2000  # per command; choosing them takes a few milliseconds

@@ -2,7 +2,7 @@
 
 An entry's timestamp removes the keys that are due, at the same point on every node. When there are
 no writes, the leader proposes empty batches for that, one at a time. A new leader also proposes one
-to end a pause of TTLs (`_commands.state.ttl_pause`).
+to end a pause of TTLs (`_store.ttl_pause`).
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store import ttl_pause
+from pyraft_fast._store.store import Store
 
 CHECK_SECONDS: Final = 0.1
 REST_SECONDS: Final = 1.0  # between checks while no entry comes and no deadline is near

@@ -1,4 +1,4 @@
-"""Enforces maxmemory, using the measurements of `_commands.state.footprint`.
+"""Enforces maxmemory, using the measurements of `_store.footprint`.
 
 Near the limit the leader evicts keys (`evictor`) if the policy allows it, both for itself and for
 nodes that are fuller. Above the limit, writes wait for that. If there is nothing to evict, those
@@ -15,8 +15,6 @@ from typing import Any, Final, Protocol
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.eviction import Policy
 from pyraft_fast._commands.notifications.changes import TICKS_PER_SECOND
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.footprint import Footprint
 from pyraft_fast._config.settings import NO_EVICTION, Settings
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._memory import Uses
@@ -25,6 +23,8 @@ from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.upgrades.announcer import Announcer
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store import rules
+from pyraft_fast._store.footprint import Footprint
 
 POLL_SECONDS: Final = 0.1
 POLL_SECONDS_NEAR: Final = 0.01  # when close to the limit

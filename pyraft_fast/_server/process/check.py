@@ -11,11 +11,11 @@ from pathlib import Path
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.startup import config_warnings
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import ConfigError, printable
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker

@@ -8,8 +8,8 @@ whose names end in `_here` never forward. `submit_here` chooses one of three way
     anything else           `_enqueue`, and then `_dispatch_calls` in the serving thread
 
 Two shortcuts avoid waking the loop. A *direct read* runs in its caller's thread, under locks that
-keep the loop from the data (`clients.direct`). And while writes come one at a time, the idle
-proposer *delegates*: it lets the next caller's thread send its write to consensus.
+keep the loop from the data (`clients.program.direct`). And while writes come one at a time, the
+idle proposer *delegates*: it lets the next caller's thread send its write to consensus.
 
 If a thread would deadlock by waiting for a future, we store its id in that future's
 `resolver_thread_id`, which forbids the wait.
@@ -30,19 +30,19 @@ from pyraft_fast._calling.program import too_many_calls
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.machine_call import copy_command
-from pyraft_fast._commands.state.copies import handed_out
-from pyraft_fast._commands.state.handler_warnings import (
-    INNER_WRITE,
-    MACHINES_INNER_WRITE,
-)
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._keyspace import MACHINE_ADVICE
 from pyraft_fast._native._raw_text import decode_raw
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.serving_thread import ServingThread
+from pyraft_fast._store.copies import handed_out
+from pyraft_fast._store.handler_warnings import (
+    INNER_WRITE,
+    MACHINES_INNER_WRITE,
+)
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel, parse_level
@@ -59,7 +59,9 @@ NOT_STARTED: Final = (
 
 
 class RemoteEngine(Protocol):
-    """The node in another process of this server; see `relay`. Its methods are those below."""
+    """The node in another process of this server; see `shared_node`. Its methods are those
+    below.
+    """
 
     status: dict[str, Any]  # some of its INFO fields
     connections: NodeConnections

@@ -37,8 +37,8 @@ class OperatorRequests:
     def hold_handlers(self, holds: bool) -> None:
         """Make new writes of the program's handlers wait, or let them go on.
 
-        `relay.farewell` holds them before `save_for_next_release`. A write after that snapshot
-        would be replayed by the next release of the program, whose handler may differ.
+        `shared_node.farewell` holds them before `save_for_next_release`. A write after that
+        snapshot would be replayed by the next release of the program, whose handler may differ.
         """
 
         def hold(service: NodeService) -> None:

@@ -16,12 +16,12 @@ from collections.abc import Callable
 from typing import Any, Protocol, cast
 
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._config.settings import INITIAL_VALUES, Settings
 from pyraft_fast._server.process.restore import has_log, legacy_items, restored, write_first
-from pyraft_fast._storage import legacy, names
+from pyraft_fast._storage import names, pyraft_files
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.value_check import writing
 from pyraft_fast.errors import CommandError, StartError, StorageError
 
 
@@ -60,11 +60,11 @@ def keep_first_data(node: StartingNode, loaded: str) -> None:
     try:
         # pyraft's files have names like ours, so they must leave the folder. `loaded` stays valid:
         # if `node.load` has run, it has moved them already, and has given us the new path.
-        if legacy.set_aside(settings.folder, node.nid):
-            kept = os.path.join(settings.folder, legacy.KEPT)
+        if pyraft_files.set_aside(settings.folder, node.nid):
+            kept = os.path.join(settings.folder, pyraft_files.KEPT)
             node.log_warn(f"moved pyraft's files to {kept}; only -l SNAPSHOT loads their data")
 
-        if settings.load and legacy.is_legacy(loaded):
+        if settings.load and pyraft_files.is_legacy(loaded):
             # `node.load` has converted only pyraft's snapshot. We replace that result with one that
             # includes the logged writes, which need the program's handlers.
             _replay(cast(ReplayingNode, node), loaded)
@@ -94,12 +94,12 @@ def _replay(node: ReplayingNode, path: str) -> None:
     node.store.clear()
     # `clear` has reset the level. The handlers are to run with this release's behaviour.
     node.store.agree(Agreement(level=LEVEL))
-    found = legacy.read(path)
+    found = pyraft_files.read(path)
     for item in legacy_items(path, found):
         node.store.load_item(*item)
 
     # `seconds` is the write's Unix time, and `offset` selects its handler table.
-    for index, seconds, offset, words in legacy.writes_after(path, found.meta):
+    for index, seconds, offset, words in pyraft_files.writes_after(path, found.meta):
         node.store.begin(round(seconds * 1000))
         try:
             # These concern the old cluster's nodes, and not its data.

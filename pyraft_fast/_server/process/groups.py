@@ -1,7 +1,7 @@
-"""Connects a node to the code for several groups (`_server.sharding`).
+"""Connects a node to the code for several groups (`_server.groups`).
 
 A *group* is one of several Raft clusters that share the keys by hash slot, as in Redis Cluster.
-`sharding` knows a node only as a `Replica`, which is implemented here. Its `router` has the group's
+`groups` knows a node only as a `Replica`, which is implemented here. Its `router` has the group's
 replicated state, such as the slots that it owns, and its `Agent` talks to the other groups.
 
 A plain cluster has no agent. But a log entry can turn it into group 0 at any time, or back, and
@@ -25,23 +25,16 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Protocol, cast
 
-from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.table import unknown_command
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
-from pyraft_fast._server.clients import subscriptions
-from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.clients.connection import connections_of
+from pyraft_fast._server.clients.connections.connection import connections_of
+from pyraft_fast._server.clients.features import subscriptions
+from pyraft_fast._server.clients.features.waiters import Waits
 from pyraft_fast._server.clients.front import Front
-from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.consensus import ConsensusRequest
-from pyraft_fast._server.host import Host
-from pyraft_fast._server.machine_writes.timers import TimerDriver
-from pyraft_fast._server.process.restored_machines import TASK_LOCK
-from pyraft_fast._server.shard.readiness import Readiness
-from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._server.sharding.interface import (
+from pyraft_fast._server.groups.interface import (
     ARRIVING,
     FIRST,
     FROZEN,
@@ -53,6 +46,13 @@ from pyraft_fast._server.sharding.interface import (
     TopologyView,
     group_logs,
 )
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.machine_writes.timers import TimerDriver
+from pyraft_fast._server.process.restored_machines import TASK_LOCK
+from pyraft_fast._server.replica.readiness import Readiness
+from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ConfigError, RaftException, TryAgain
 from pyraft_fast.future import Future
 

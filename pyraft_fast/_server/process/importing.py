@@ -1,6 +1,6 @@
 """Hooks that let a *dedicated process* find the node in the user's program.
 
-A web server's node can run in a process of its own (`_server.relay`). That process needs the
+A web server's node can run in a process of its own (`_server.shared_node`). That process needs the
 program's machines and handlers, so it imports the program. Two things make this work:
 
 - Every node notes which modules create and start it, so that we know what to import.

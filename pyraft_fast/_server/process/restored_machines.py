@@ -29,11 +29,11 @@ from typing import Final, TypeAlias
 import msgspec
 
 from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.codes import DATABASE, PLAIN
-from pyraft_fast._commands.state.counters import COUNTERS, Item, State, advanced
-from pyraft_fast._commands.state.kinds import Kinds, RecordedKinds, read_kinds, split_store_name
-from pyraft_fast._commands.state.timer_holds import ALL, HOLDS, may_be_timer, with_clock_reset
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.codes import DATABASE, PLAIN
+from pyraft_fast._store.counters import COUNTERS, Item, State, advanced
+from pyraft_fast._store.kinds import Kinds, RecordedKinds, read_kinds, split_store_name
+from pyraft_fast._store.timer_holds import ALL, HOLDS, may_be_timer, with_clock_reset
 
 TASK_LOCK: Final = "leader-tasks"  # a reserved name, so its kind is known without a class
 KindsOf: TypeAlias = Callable[[str, int], Kinds | None]  # by a machine's name and version

@@ -12,8 +12,8 @@ from typing import Final
 
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.acl.users import DEFAULT, STORE
-from pyraft_fast._commands.state.codes import DATABASE
-from pyraft_fast._commands.state.counters import Item
+from pyraft_fast._store.codes import DATABASE
+from pyraft_fast._store.counters import Item
 
 NAMES_SHOWN: Final = 10
 

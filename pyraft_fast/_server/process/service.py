@@ -40,26 +40,24 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.admin import shared_settings
-from pyraft_fast._commands.targets import SYSTEM_TARGET
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_stopping_all
 from pyraft_fast._server.callbacks import Callbacks
-from pyraft_fast._server.clients import connection_commands
-from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.clients.connection import Connection, Fanout
-from pyraft_fast._server.clients.direct import DirectReads
+from pyraft_fast._server.clients.connections.connection import Connection, Fanout
+from pyraft_fast._server.clients.features import connection_commands
+from pyraft_fast._server.clients.features.monitor import show_own_call
+from pyraft_fast._server.clients.features.permissions import Permissions
+from pyraft_fast._server.clients.features.sentinel_events import SentinelEvents
+from pyraft_fast._server.clients.features.startup_access import StartupAccess
+from pyraft_fast._server.clients.features.subscriptions import close_all
+from pyraft_fast._server.clients.features.tracking import TrackingTable
+from pyraft_fast._server.clients.features.waiters import Waits
+from pyraft_fast._server.clients.features.watches import ClientWatches
 from pyraft_fast._server.clients.front import Front
-from pyraft_fast._server.clients.monitor import show_own_call
-from pyraft_fast._server.clients.permissions import Permissions
-from pyraft_fast._server.clients.ports import Ports
-from pyraft_fast._server.clients.sentinel_events import SentinelEvents
-from pyraft_fast._server.clients.startup_access import StartupAccess
-from pyraft_fast._server.clients.subscriptions import close_all
-from pyraft_fast._server.clients.tracking import TrackingTable
-from pyraft_fast._server.clients.waiters import Waits
-from pyraft_fast._server.clients.watches import ClientWatches
-from pyraft_fast._server.clients.workers import WorkerConnection
+from pyraft_fast._server.clients.program.calls import Call
+from pyraft_fast._server.clients.program.direct import DirectReads
+from pyraft_fast._server.clients.program.processes import WorkerConnection
+from pyraft_fast._server.clients.sockets.ports import Ports
 from pyraft_fast._server.cluster.roles import REMOVED
 from pyraft_fast._server.dispatch.bound_command import system_write
 from pyraft_fast._server.host import Host
@@ -71,8 +69,10 @@ from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
 from pyraft_fast._server.process.system import OS, ServingSystem
-from pyraft_fast._server.shard.readiness import Readiness
-from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.replica.readiness import Readiness
+from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain, is_fatal
 from pyraft_fast.future import Future
 

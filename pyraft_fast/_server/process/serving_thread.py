@@ -9,10 +9,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from pyraft_fast._commands.state.handler_warnings import (
-    REPEATING_NUMBERS,
-)
-from pyraft_fast._commands.state.rng import SeededRandom, independent_random
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import new_loop
 from pyraft_fast._ipc.os_threads import run_greenlets, start_thread
@@ -21,6 +17,10 @@ from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.serving_loop import ServingLoop
+from pyraft_fast._store.handler_warnings import (
+    REPEATING_NUMBERS,
+)
+from pyraft_fast._store.rng import SeededRandom, independent_random
 
 logger = get_logger(__name__)
 

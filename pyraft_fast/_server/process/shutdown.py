@@ -28,13 +28,13 @@ from __future__ import annotations
 import asyncio
 from typing import Final, Protocol
 
+from pyraft_fast._server.clients.features.waiters import Waits
 from pyraft_fast._server.clients.front import Front
-from pyraft_fast._server.clients.ports import Ports
-from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.clients.sockets.ports import Ports
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.groups import GroupReplica
-from pyraft_fast._server.shard.readiness import Readiness
-from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.replica.readiness import Readiness
+from pyraft_fast._server.replica.replica import Shard
 from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.future import Future
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyraft_fast._ipc.system import System
-from pyraft_fast._server.clients.acceptor import ClientPort
+from pyraft_fast._server.clients.sockets.acceptor import ClientPort
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 
 

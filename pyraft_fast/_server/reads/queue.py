@@ -78,8 +78,8 @@ class ReadQueue:
     """Open, asked and confirmed groups. Loop thread only.
 
     The exception is a thread that holds `lock`, which may ask a level whether it `is_current`; see
-    `clients.direct`. The loop holds that lock while it applies entries and checks their digests,
-    so that such a thread sees neither half an entry nor an unchecked one.
+    `clients.program.direct`. The loop holds that lock while it applies entries and checks their
+    digests, so that such a thread sees neither half an entry nor an unchecked one.
     """
 
     def __init__(

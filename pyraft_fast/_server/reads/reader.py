@@ -21,7 +21,6 @@ from typing import Any, Final
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.gate import still_loading
 from pyraft_fast._commands.noop import RUN_HERE
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_reads
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.digests.held_replies import HeldReplies
@@ -33,6 +32,7 @@ from pyraft_fast._server.dispatch.rounds import Barrier, ReadGroup, ReadMode, re
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 

@@ -14,7 +14,7 @@ another outcome (`upgrades.apply_stall`).
 
 The handler or script that differed first is the *culprit*. A declaration may *suspend* it, so that
 its calls fail instead of causing one repair after another. Suspensions and the count of repairs are
-replicated state (`_commands.state.repairs`).
+replicated state (`_store.repairs`).
 
 Other terms:
 

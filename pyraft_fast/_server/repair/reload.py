@@ -31,8 +31,6 @@ import shlex
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.repairs import nothing_to_accept
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_under_dev
@@ -42,6 +40,8 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.upgrades.apply_stall import dev_advice
 from pyraft_fast._server.upgrades.programs import CannotApply
+from pyraft_fast._store import rules
+from pyraft_fast._store.repairs import nothing_to_accept
 from pyraft_fast.errors import CommandError
 
 POLL_SECONDS: Final = 0.1

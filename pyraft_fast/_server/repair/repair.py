@@ -35,10 +35,6 @@ from functools import partial
 from itertools import starmap
 from typing import Final
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
-from pyraft_fast._commands.state.full_checks import FULL_CHECK, handlers_in
-from pyraft_fast._commands.state.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._output.development import is_under_dev
 from pyraft_fast._server.cluster.availability import Availability, Standing
@@ -51,6 +47,10 @@ from pyraft_fast._server.repair.reload import KEPT, POLL_SECONDS, Overruled, Rel
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.programs import has_command
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._store import rules
+from pyraft_fast._store.agreement import LEVEL_MIN
+from pyraft_fast._store.full_checks import FULL_CHECK, handlers_in
+from pyraft_fast._store.repairs import RECURS_MS, RESUME, SCRIPTS, Declaration, Side
 from pyraft_fast.future import Future
 
 UNDECIDED_SECONDS: Final = 0.5  # that we wait for a majority, before clients are held

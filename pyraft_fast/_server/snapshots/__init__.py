@@ -28,5 +28,5 @@ Two rules apply to the child:
   (`stall_watch.py`).
 - The child does not write to the data, not even to reference counts, so it keeps sharing their
   pages with its parent (`ext/snapshot/`). A new value type needs its form both there and in
-  `_commands.state.codes`.
+  `_store.codes`.
 """

@@ -14,11 +14,11 @@ import asyncio
 from collections.abc import Callable, Generator
 from typing import Any, Final
 
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.state import ShardState
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 

@@ -28,7 +28,6 @@ from functools import partial
 from typing import Any, BinaryIO, Final
 
 from pyraft_fast._base.limits import MIB
-from pyraft_fast._commands.state.rules import JSON_VALUES, TAGGED_SCALARS
 from pyraft_fast._ipc.os_threads import start_job
 from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._output.loggers import get_logger
@@ -45,6 +44,7 @@ from pyraft_fast._storage.snapshot import (
     verify_snapshot,
     write_temporary,
 )
+from pyraft_fast._store.rules import JSON_VALUES, TAGGED_SCALARS
 from pyraft_fast.errors import CommandError, RaftException, SnapshotError, StorageError
 from pyraft_fast.future import Future
 

@@ -26,7 +26,7 @@ class Held:
 class TaskLock(Machine, name="leader-tasks", version=1):
     """Records which node runs the leader tasks."""
 
-    __raft_kind__ = "TaskLock"  # a restore moves its numbers ahead; see `_commands.state.counters`
+    __raft_kind__ = "TaskLock"  # a restore moves its numbers ahead; see `_store.counters`
 
     held: Table[str, Held]  # a single item that expires with the lock
     newest: int = 0  # the last token issued

@@ -66,5 +66,5 @@ They run in the serving thread, except for the watchdog and for reads in a progr
     suspects          which calls need a trial, and with which time limit
     trials            the forked children
     read_suspects     suspects and trials for reads
-    takeover          how other nodes replace a leader that runs no writes
+    leader_watch      how other nodes replace a leader that runs no writes
 """

@@ -1,4 +1,4 @@
-from pyraft_fast._commands.state.computed cimport CallGuard, Executor
+from pyraft_fast._store.computed cimport CallGuard, Executor
 from pyraft_fast._native._system cimport CallMark
 from pyraft_fast._server.time_limits.watches cimport ReadWatch, WriteWatch
 

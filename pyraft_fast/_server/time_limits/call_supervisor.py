@@ -21,15 +21,6 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeVar
 from zlib import crc32
 
-from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.computed import (
-    CallGuard,
-    Executor,
-    Interrupted,
-    MakeFailure,
-    NamedRead,
-)
-from pyraft_fast._commands.state.results import Result
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import call_mark
@@ -40,6 +31,7 @@ from pyraft_fast._native._system import MARK_BYTES, CallMark, report_crashes
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.time_limits.leader_watch import BUSY
 from pyraft_fast._server.time_limits.read_suspects import ReadSuspects
 from pyraft_fast._server.time_limits.suspects import (
     GUILTY_COMMAND_SECONDS,
@@ -49,10 +41,18 @@ from pyraft_fast._server.time_limits.suspects import (
     Suspects,
     stuck_error,
 )
-from pyraft_fast._server.time_limits.takeover import BUSY
 from pyraft_fast._server.time_limits.trials import Trials
 from pyraft_fast._server.time_limits.watches import ReadWatch, WriteWatch, program_line
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._store.agreement import unpinned
+from pyraft_fast._store.computed import (
+    CallGuard,
+    Executor,
+    Interrupted,
+    MakeFailure,
+    NamedRead,
+)
+from pyraft_fast._store.results import Result
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 
 logger = get_logger(__name__)

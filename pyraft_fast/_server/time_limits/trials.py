@@ -18,11 +18,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.sandbox import Sandbox
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.time_limits.suspects import CallId, Suspects, TrialLimit
+from pyraft_fast._store.computed import Executor
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
 BLOCK_SECONDS: Final = 0.05  # for which the whole event loop waits for a child

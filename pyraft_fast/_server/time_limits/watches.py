@@ -23,15 +23,15 @@ from threading import Lock, get_ident
 from types import FrameType
 from typing import Any, Final
 
-from pyraft_fast._commands.state import rules, ttl_pause
-from pyraft_fast._commands.state.computed import Executor, Interrupted, NamedRead
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import raise_pending_interruption
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._system import interrupt
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.time_limits.takeover import BUSY
+from pyraft_fast._server.time_limits.leader_watch import BUSY
+from pyraft_fast._store import rules, ttl_pause
+from pyraft_fast._store.computed import Executor, Interrupted, NamedRead
 from pyraft_fast.errors import CommandError
 
 BUSY_SECONDS: Final = 0.25  # between the notes during a slow write

@@ -2,10 +2,10 @@
 
 During a rolling upgrade, and after a restart, old and new code apply the same log. If each node
 simply ran its own version of the handler `price`, their data would differ. So the log records what
-its commands mean. We call that the *agreement* (`_commands.state.agreement`). It has two parts:
+its commands mean. We call that the *agreement* (`_store.agreement`). It has two parts:
 
 - A *level* for the built-in commands. Level N came with release 0.N. A command whose effect has
-  changed compares `store.level` with its row in `_commands.state.rules`. New clusters start at the
+  changed compares `store.level` with its row in `_store.rules`. New clusters start at the
   highest level. An existing cluster moves up when all members know the level and a feature needs
   it, or on RAFT.UPGRADE. Until then, nodes can be downgraded. Levels below `LEVEL_MIN` are only
   replayed, by the code in `_legacy`.

@@ -2,7 +2,7 @@
 
 Every node announces the versions of each write command that it can run, preferred version first. A
 command is usable if all nodes share a version. The leader proposes the result as an agreement
-(`_commands.state.agreement`).
+(`_store.agreement`).
 
 The leader calls `next_agreement`. That decides on each command in `_next_version`, which compares
 the agreed version with the best one that the active nodes share (`common`). `encode` and `decode`
@@ -47,11 +47,11 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar
 from msgspec import Meta, Struct
 
 from pyraft_fast._base.serialization import convert
-from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion, KeyLayout, Lacking
-from pyraft_fast._commands.state.rules import COUNTED_SOURCES, GROUPED_HANDLERS, NAMED_SOURCES
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.link.memory_status import MemoryStatus
+from pyraft_fast._store.agreement import Agreement, HandlerVersion, KeyLayout, Lacking
+from pyraft_fast._store.rules import COUNTED_SOURCES, GROUPED_HANDLERS, NAMED_SOURCES
 
 # A note begins with its kind and the version of its format. Kinds must be unique among all notes
 # between serving processes; `digests`, for example, has 0 to 2 and 6.

@@ -7,10 +7,6 @@ import os
 from typing import Final
 
 from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
-from pyraft_fast._commands.state.agreement import (
-    LEVEL,
-    Lacking,
-)
 from pyraft_fast._commands.upgrades import (
     MachineVersions,
     NodeOffers,
@@ -30,6 +26,10 @@ from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.peers import UNREPORTED, PeerPrograms
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast._server.upgrades.rollout import Rollout
+from pyraft_fast._store.agreement import (
+    LEVEL,
+    Lacking,
+)
 
 NOTE_SPARE_BYTES: Final = 4096  # kept free in an announcement for its other fields
 PROCESSOR: Final = os.uname().machine.replace("arm64", "aarch64")  # macOS has another name for it

@@ -25,14 +25,14 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.envelope import inner_name, is_wrapped
-from pyraft_fast._commands.state.agreement import HandlerVersion, key_of
-from pyraft_fast._commands.state.watches import EXEC
-from pyraft_fast._commands.targets import SYSTEM_TARGET, worker_of
 from pyraft_fast._native import _entry
 from pyraft_fast._output.development import ACCEPT_ADVICE, PUT_BACK_ADVICE, is_under_dev
 from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.programs import CannotApply, lacking
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store.agreement import HandlerVersion, key_of
+from pyraft_fast._store.targets import SYSTEM_TARGET, worker_of
+from pyraft_fast._store.watches import EXEC
 
 POLL_SECONDS: Final = 0.05  # between checks for the handler
 OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot

@@ -23,27 +23,10 @@ from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
 from pyraft_fast._commands.growth import MEMORY_IS_FULL, do_memory_is_full
 from pyraft_fast._commands.spec import CONNECTION, SPECS, Source, mark
-from pyraft_fast._commands.state.agreement import (
-    AGREE,
-    NEEDS_RELEASE,
-    HandlerVersion,
-    Lacking,
-    key_of,
-    unpinned,
-)
-from pyraft_fast._commands.state.computed import PART, do_part
-from pyraft_fast._commands.state.databases import COUNT
-from pyraft_fast._commands.state.entries import do_count, do_full_check, do_repair, do_resume
-from pyraft_fast._commands.state.full_checks import FULL_CHECK
-from pyraft_fast._commands.state.repairs import REPAIR, RESUME
-from pyraft_fast._commands.state.ttl_pause import EXTEND, do_extend
-from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
     MIGRATE,
 )
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
 from pyraft_fast._output.development import is_under_dev
@@ -52,6 +35,23 @@ from pyraft_fast._server.upgrades.announcer import Announcer
 from pyraft_fast._server.upgrades.negotiator import do_agree
 from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.programs import Function, lacking
+from pyraft_fast._store.agreement import (
+    AGREE,
+    NEEDS_RELEASE,
+    HandlerVersion,
+    Lacking,
+    key_of,
+    unpinned,
+)
+from pyraft_fast._store.computed import PART, do_part
+from pyraft_fast._store.databases import COUNT
+from pyraft_fast._store.entries import do_count, do_full_check, do_repair, do_resume
+from pyraft_fast._store.full_checks import FULL_CHECK
+from pyraft_fast._store.repairs import REPAIR, RESUME
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.ttl_pause import EXTEND, do_extend
+from pyraft_fast._store.watches import EXEC, UNWATCH, WATCH
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import TryAgain
 
 

@@ -9,23 +9,10 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any, Final
 
-from pyraft_fast._commands.state.agreement import (
-    AGREE,
-    LEVEL,
-    LEVEL_MIN,
-    NEEDS_RELEASE,
-    Agreement,
-    HandlerVersion,
-    read_agreement,
-)
-from pyraft_fast._commands.state.databases import COUNT
-from pyraft_fast._commands.state.rules import RANDOM_SEEDS
-from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.upgrades import (
     NodeOffers,
     is_converting,
 )
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.host import Host
@@ -36,6 +23,19 @@ from pyraft_fast._server.upgrades.agreement import (
 from pyraft_fast._server.upgrades.announcer import Announcer
 from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.peers import UNREPORTED
+from pyraft_fast._store.agreement import (
+    AGREE,
+    LEVEL,
+    LEVEL_MIN,
+    NEEDS_RELEASE,
+    Agreement,
+    HandlerVersion,
+    read_agreement,
+)
+from pyraft_fast._store.databases import COUNT
+from pyraft_fast._store.rules import RANDOM_SEEDS
+from pyraft_fast._store.store import Context
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.future import Future
 

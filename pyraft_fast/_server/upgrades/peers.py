@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from pyraft_fast._commands.state.agreement import Lacking
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.upgrades.agreement import Program
+from pyraft_fast._store.agreement import Lacking
 
 SILENT_SECONDS: Final = 10.0  # without an announcement, before a member is left out of agreements
 JOINING_SECONDS: Final = 0.5  # in which a new member is expected to announce itself

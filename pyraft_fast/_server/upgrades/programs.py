@@ -24,8 +24,8 @@ from pyraft_fast._commands.handlers.signatures import HandlerSignature
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.sources.handlers import source_of
 from pyraft_fast._commands.spec import WRITE, CommandSpec, declared, spec_for
-from pyraft_fast._commands.state.agreement import HandlerVersion, key_of
 from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._store.agreement import HandlerVersion, key_of
 from pyraft_fast.errors import RaftException
 
 logger = get_logger(__name__)

@@ -17,11 +17,11 @@ from typing import Final
 
 from pyraft_fast._base.limits import DIGESTS_BYTES_MAX
 from pyraft_fast._base.serialization import convert, packb
-from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.rules import NEWER_CODE_WRITES
 from pyraft_fast._commands.upgrades import NodeOffers, PeerReleases
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.upgrades.peers import PeerPrograms
+from pyraft_fast._store.agreement import unpinned
+from pyraft_fast._store.rules import NEWER_CODE_WRITES
 
 KIND: Final = "outline"
 # A note is [KIND, 0, [is_current, outline]].

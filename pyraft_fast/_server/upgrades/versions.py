@@ -7,12 +7,6 @@ import contextlib
 from typing import Final
 
 from pyraft_fast._commands.spec import level_of
-from pyraft_fast._commands.state.agreement import (
-    LEVEL,
-    LEVEL_MIN,
-    HandlerVersion,
-    key_of,
-)
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
 from pyraft_fast._output.loggers import get_logger
@@ -28,6 +22,12 @@ from pyraft_fast._server.upgrades.negotiator import Negotiator
 from pyraft_fast._server.upgrades.owner import VersionOwner
 from pyraft_fast._server.upgrades.programs import Function
 from pyraft_fast._server.upgrades.rollout import PREFIX as OUTLINE_PREFIX
+from pyraft_fast._store.agreement import (
+    LEVEL,
+    LEVEL_MIN,
+    HandlerVersion,
+    key_of,
+)
 from pyraft_fast.errors import ProtocolError, RaftException
 
 logger = get_logger(__name__)

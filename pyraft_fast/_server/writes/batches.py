@@ -16,11 +16,11 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch, packb
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
 from pyraft_fast._server.machine_writes.routing import CallTally
+from pyraft_fast._store.words import Words
 
 
 class PiggybackedRead:

@@ -56,8 +56,6 @@ from pyraft_fast._base.limits import (
 )
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.growth import MEMORY_IS_FULL
-from pyraft_fast._commands.targets import SYSTEM_TARGET
-from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch, add_command
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
@@ -77,6 +75,8 @@ from pyraft_fast._server.writes.batches import (
     sent_batch,
 )
 from pyraft_fast._server.writes.flow import FlowControl
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 
 # A command gets its answer within 2.5 s, or within 1.8 s while there is no leader. Client libraries

@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from pyraft_fast import Index, Machine, RaftException, read, write
-from pyraft_fast._commands.state import rules
 from pyraft_fast._server.zookeeper.editor import Editor
 from pyraft_fast._server.zookeeper.wire import Event, Refused
 from pyraft_fast._server.zookeeper.znodes import BUILT_IN, Znode, split
+from pyraft_fast._store import rules
 from pyraft_fast.errors import CommandError
 
 SESSIONS_MAX: Final = 10_000

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
 from pyraft_fast._base.limits import KIB, MIB
-from pyraft_fast._commands.words import text
 from pyraft_fast._config.passwords import read_text, trim
 from pyraft_fast._storage.inputs import unpacked
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import DamagedFile, StorageError
 
 STARTS: Final = (b"*", b"#")  # a command or an annotation

@@ -13,10 +13,10 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._base.limits import SLOTS
-from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._rdb import crc64
 from pyraft_fast._rdb.payload import CHECK_BYTES, FOOTER_BYTES
 from pyraft_fast._rdb.streams import NOBODY
+from pyraft_fast._store.words import raw, text
 
 Commands = list[list[str]]
 SET_CONDITIONS: Final = frozenset({"IFEQ", "IFNE", "IFDEQ", "IFDNE"})

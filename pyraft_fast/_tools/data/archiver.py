@@ -41,17 +41,17 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from pyraft_fast._base.limits import EXPORTED_OUTCOMES_MAX, MIB
-from pyraft_fast._commands.state.agreement import AGREE
-from pyraft_fast._commands.state.repairs import REPAIR
-from pyraft_fast._commands.words import raw
 from pyraft_fast._native._entry import Header, header, records
 from pyraft_fast._output.progress import ProgressLine
+from pyraft_fast._server.groups.backups import marks_part
+from pyraft_fast._server.groups.state import ENTRY as GROUPS_ENTRY
 from pyraft_fast._server.process.startup import make_folder
-from pyraft_fast._server.sharding.backups import marks_part
-from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
 from pyraft_fast._storage.disk import FULL, failed, failing
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import read_items, read_meta
+from pyraft_fast._store.agreement import AGREE
+from pyraft_fast._store.repairs import REPAIR
+from pyraft_fast._store.words import raw
 from pyraft_fast._tools.data.archive import NAME, Archive, BackupFile, backup_name, entries_name
 from pyraft_fast._tools.data.download import replacing, shown, write_file
 from pyraft_fast._tools.data.inspector import Inspector

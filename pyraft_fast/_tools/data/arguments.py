@@ -18,9 +18,9 @@ import msgspec
 
 from pyraft_fast._calling.snapshots import read_stores
 from pyraft_fast._commands.pins import TEXT, is_typed
-from pyraft_fast._commands.state.agreement import MACHINES, unpinned
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 from pyraft_fast._output.redaction import REDACTED, SECRET_NAME
+from pyraft_fast._store.agreement import MACHINES, unpinned
 from pyraft_fast._tools.data.timeline import system_commands
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import StorageError

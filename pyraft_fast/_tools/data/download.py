@@ -12,13 +12,13 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.codes import ABSENT, DATABASE, KEYLESS
-from pyraft_fast._commands.state.kinds import read_kinds, split_store_name
 from pyraft_fast._output.progress import size_of
 from pyraft_fast._server.process.restored_machines import is_machine_title
 from pyraft_fast._storage.disk import OsDisk, failing, replacing_file
 from pyraft_fast._storage.snapshot import Meta, read_items, verify_snapshot
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.codes import ABSENT, DATABASE, KEYLESS
+from pyraft_fast._store.kinds import read_kinds, split_store_name
 from pyraft_fast._tools.data.timeline import wall_ms_of
 
 

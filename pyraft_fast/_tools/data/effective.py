@@ -21,10 +21,10 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from pyraft_fast._commands.state.computed import COMPUTED, ResultHeader
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_COMMANDS, KIND_CONFIG, Header
 from pyraft_fast._server.link.members import read_members
 from pyraft_fast._server.writes.sessions import FRESH, GAP, STALE, Sessions
+from pyraft_fast._store.computed import COMPUTED, ResultHeader
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.replay.history import History
 

@@ -19,17 +19,17 @@ from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.acl.users import STORE as USERS
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.data.once import ANSWERS, HASHES, SESSIONS
-from pyraft_fast._commands.state import codes, repairs
-from pyraft_fast._commands.state.agreement import read_agreement
-from pyraft_fast._commands.state.script_limits import STOPPED
-from pyraft_fast._commands.words import raw
 from pyraft_fast._native._rdb import crc64
 from pyraft_fast._rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Key, RdbLibrary, read_file
 from pyraft_fast._rdb.payload import dump_libraries
 from pyraft_fast._rdb.reader import RdbReader
-from pyraft_fast._server.sharding.backups import refuse_part
+from pyraft_fast._server.groups.backups import refuse_part
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.inputs import TOP_BYTES, open_at_start, read_top, starts_as_text, unpacked
+from pyraft_fast._store import codes, repairs
+from pyraft_fast._store.agreement import read_agreement
+from pyraft_fast._store.script_limits import STOPPED
+from pyraft_fast._store.words import raw
 from pyraft_fast._tools.data import aof
 from pyraft_fast._tools.data.scratch import Scratch
 from pyraft_fast._tools.data.target import ImportTarget

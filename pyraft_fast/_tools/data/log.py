@@ -17,15 +17,15 @@ import msgspec
 
 from pyraft_fast._commands.envelope import inner_command, is_wrapped
 from pyraft_fast._commands.pins import is_typed
-from pyraft_fast._commands.state.agreement import AGREEMENT_ENTRIES
-from pyraft_fast._commands.state.computed import COMPUTED, PART
-from pyraft_fast._commands.state.watches import EXEC
-from pyraft_fast._commands.targets import SYSTEM_TARGET, database_of
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._native._entry import decode_record
 from pyraft_fast._output.redaction import REDACTED
 from pyraft_fast._server.clients.redaction import quoted, without_secrets
 from pyraft_fast._storage.dump import shown_word
+from pyraft_fast._store.agreement import AGREEMENT_ENTRIES
+from pyraft_fast._store.computed import COMPUTED, PART
+from pyraft_fast._store.targets import SYSTEM_TARGET, database_of
+from pyraft_fast._store.watches import EXEC
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory
 from pyraft_fast._tools.data.arguments import Arguments, Json

@@ -8,7 +8,7 @@ A `Value` is a pair of a type and its *plain* form, which consists of Python's o
     list, set     the elements
     hash          a dict
     sorted set    [member, score, member, score, ...]
-    stream        [state, groups, block, block, ...], as in `_commands.state.stream_codes`
+    stream        [state, groups, block, block, ...], as in `_store.stream_codes`
     record        a `Record`: a handler's value whose parts keep their Python types
 
 A stream's state begins with its last id, its highest deleted id, and the number of entries ever
@@ -26,13 +26,13 @@ from typing import Any, Final
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.records import RECORD, Record, collection_kind, dump_record
-from pyraft_fast._commands.state.unstorable import parts
-from pyraft_fast._commands.types import RedisList
 from pyraft_fast._native._streams import shown_id
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
 from pyraft_fast._rdb.streams import count_entries, entries_of
 from pyraft_fast._rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
+from pyraft_fast._store.types import RedisList
+from pyraft_fast._store.unstorable import parts
 
 ADDING: Final = {LIST: "RPUSH", SET: "SADD", HASH: "HSET", SORTED_SET: "ZADD"}
 COUNTING: Final = {LIST: "LLEN", SET: "SCARD", HASH: "HLEN", SORTED_SET: "ZCARD", STREAM: "XLEN"}

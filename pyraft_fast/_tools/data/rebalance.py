@@ -1,7 +1,7 @@
 """`pyraft-fast rebalance`: gives every group the same number of slots.
 
 A new group starts without slots, and one that is to leave must give up all of its own. The groups
-move the keys themselves (`_server.sharding`). This command only plans the moves, starts them one at
+move the keys themselves (`_server.groups`). This command only plans the moves, starts them one at
 a time, and waits. It keeps no state, so a second run plans from wherever the slots are then.
 """
 
@@ -18,10 +18,10 @@ from typing import Any, Final, NamedTuple, TextIO
 from pyraft_fast._base.limits import SLOTS
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._output.progress import ProgressLine
-from pyraft_fast._server.sharding.gossip import STOPPING_ADVICE
-from pyraft_fast._server.sharding.slots import Slots
-from pyraft_fast._server.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
-from pyraft_fast._server.sharding.topology import voters_needed
+from pyraft_fast._server.groups.gossip import STOPPING_ADVICE
+from pyraft_fast._server.groups.slots import Slots
+from pyraft_fast._server.groups.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
+from pyraft_fast._server.groups.topology import voters_needed
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,

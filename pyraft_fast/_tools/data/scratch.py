@@ -14,15 +14,15 @@ from typing import Final
 from pyraft_fast._base.limits import DATABASES_MAX
 from pyraft_fast._commands.data.dump import frozen, rdb_entries
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.rng import SeededRandom
-from pyraft_fast._commands.state.selection import inside
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import TreeNode
-from pyraft_fast._commands.words import arity_error
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.values import STRING
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.rng import SeededRandom
+from pyraft_fast._store.selection import inside
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import TreeNode
+from pyraft_fast._store.words import arity_error
 from pyraft_fast._tools.data.aof_rewrite import emptied_slots, rewrite
 from pyraft_fast.errors import RaftException
 from pyraft_fast.worker.redis_worker import RedisWorker

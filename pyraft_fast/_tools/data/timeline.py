@@ -15,13 +15,13 @@ from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._commands.state.agreement import AGREE, Agreement, read_agreement
-from pyraft_fast._commands.state.repairs import REPAIR
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, header
 from pyraft_fast._storage import names
 from pyraft_fast._storage.inputs import redacted
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
+from pyraft_fast._store.agreement import AGREE, Agreement, read_agreement
+from pyraft_fast._store.repairs import REPAIR
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._tools.data.archive import Archive, ArchiveHistory
 from pyraft_fast._tools.replay.history import BEGINNING, History, NodeHistory, StartingPoint
 from pyraft_fast.errors import ConfigError, StorageError

@@ -19,13 +19,13 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from pyraft_fast._commands.state.codes import ABSENT, ALIAS, DATABASE, freeze, thaw
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._raw_text import decode_raw
 from pyraft_fast._storage.dump import one_line, shown_word
 from pyraft_fast._storage.snapshot import read_items
+from pyraft_fast._store.codes import ABSENT, ALIAS, DATABASE, freeze, thaw
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet
 from pyraft_fast.errors import CommandError, RaftException
 
 PACKED_BYTES_MAX: Final = 4 << 20  # larger values travel as a shortened repr

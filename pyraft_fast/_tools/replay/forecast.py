@@ -17,11 +17,11 @@ from contextlib import suppress
 from itertools import chain
 from typing import Any, Final, NamedTuple, cast
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, HandlerVersion
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast._server.upgrades.programs import Definitions
+from pyraft_fast._store.agreement import LEVEL_MIN, HandlerVersion
+from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.machine_plan import MachinePlan
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.conversions.state import noting

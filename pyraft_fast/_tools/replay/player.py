@@ -29,7 +29,6 @@ from multiprocessing.connection import Connection
 from typing import Any, Final, NoReturn, TypedDict
 
 from pyraft_fast._base.serialization import packb, unpackb
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
@@ -41,6 +40,7 @@ from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.upgrades.programs import CannotApply, Functions
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import write_snapshot
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast._tools.replay.differences import held_by
 from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from pyraft_fast._tools.replay.history import History

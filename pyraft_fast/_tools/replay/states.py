@@ -12,10 +12,10 @@ from collections.abc import Iterable, Iterator
 from itertools import zip_longest
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._entry import crc32c, packb, unpackb
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import read_items
+from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.differences import by_database
 from pyraft_fast.errors import CommandError
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._keyspace import Deadlines, Keyspace, KeyTracker, digest, mix
+from pyraft_fast._store.store import Store
 
 Keys: TypeAlias = list[Any]
 

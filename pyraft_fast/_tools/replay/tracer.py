@@ -14,11 +14,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, Final, Protocol, TypeAlias
 
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.digests.running_digest import ALL, RunningDigest
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._store.store import Store
 from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 

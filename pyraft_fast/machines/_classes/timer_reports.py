@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast._commands.state.timer_holds import ALL, hold_name, holds_of
+from pyraft_fast._store.timer_holds import ALL, hold_name, holds_of
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.timer_table import TimerTable, distinct_values
 from pyraft_fast.machines._state.tables import StoredDict

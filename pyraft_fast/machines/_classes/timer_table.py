@@ -25,7 +25,7 @@ from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._commands.state.timer_holds import ALL, clock_correction, hold_name, holds_of
+from pyraft_fast._store.timer_holds import ALL, clock_correction, hold_name, holds_of
 from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._classes.machine import EPOCH, MICROSECOND, Machine
 from pyraft_fast.machines._classes.method import Method

@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._commands.state.results cimport StoreChange, make_delta
+from pyraft_fast._store.results cimport StoreChange, make_delta
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._state.encoded_store cimport EncodedStore
 from pyraft_fast.machines._state.overlay cimport Overlay

@@ -8,9 +8,9 @@ computed. The leader sees that state through an `Overlay`.
 from __future__ import annotations
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.results import Delta, StoreChange, Stored, make_delta
 from pyraft_fast._native._ahead import warm_names
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._store.results import Delta, StoreChange, Stored, make_delta
 from pyraft_fast.machines._execution.patches import apply_patch, make_patch
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.overlay import Overlay

@@ -1,7 +1,7 @@
 cimport cython
 
-from pyraft_fast._commands.state.computed cimport Executor
-from pyraft_fast._commands.state.results cimport (
+from pyraft_fast._store.computed cimport Executor
+from pyraft_fast._store.results cimport (
     LoggedResult, Result, StoreChange, answer_result, is_small, make_delta
 )
 from pyraft_fast.machines._execution.deltas cimport short_delta, store_delta

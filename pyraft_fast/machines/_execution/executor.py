@@ -21,11 +21,13 @@ from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.blocking import Wait, anything
-from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.computed import Executor, Interrupted, MakeFailure
-from pyraft_fast._commands.state.copies import copied
-from pyraft_fast._commands.state.kinds import SPARE
-from pyraft_fast._commands.state.results import (
+from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._native._resp import encode
+from pyraft_fast._store.agreement import unpinned
+from pyraft_fast._store.computed import Executor, Interrupted, MakeFailure
+from pyraft_fast._store.copies import copied
+from pyraft_fast._store.kinds import SPARE
+from pyraft_fast._store.results import (
     LoggedResult,
     Result,
     StoreChange,
@@ -35,10 +37,8 @@ from pyraft_fast._commands.state.results import (
     make_delta,
     wait_result,
 )
-from pyraft_fast._commands.state.rng import SeededRandom
-from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast._commands.words import Words
-from pyraft_fast._native._resp import encode
+from pyraft_fast._store.rng import SeededRandom
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.deltas import short_delta, store_delta
 from pyraft_fast.machines._execution.interfaces import SwitchSteps

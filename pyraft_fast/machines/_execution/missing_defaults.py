@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import chain, repeat
 
-from pyraft_fast._commands.words import Words
+from pyraft_fast._store.words import Words
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._state.rules import MachineRules
 from pyraft_fast.machines._values.value_type import ValueType

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from pyraft_fast._commands.state.results import Stored
 from pyraft_fast._native._msgpack import shared_length
+from pyraft_fast._store.results import Stored
 
 ANCHOR_LENGTH: Final = 32  # this much of the new value is looked up in the old one
 PIECES_MAX: Final = 256  # after this many, the rest of the new value becomes one last piece

@@ -21,13 +21,13 @@ from pyraft_fast._commands import running_loop
 from pyraft_fast._commands.machine_call import PROGRAM, source_of, trace_of
 from pyraft_fast._commands.pins import is_typed
 from pyraft_fast._commands.running_loop import set_loop
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.copies import Unshared, copied
-from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._native._records import is_unshared
 from pyraft_fast._output.loggers import get_logger
 from pyraft_fast._runtime.asyncio_internals import loop_or_none
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.copies import Unshared, copied
+from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._execution.missing_defaults import MissingDefaultCheck

@@ -1,7 +1,7 @@
 cimport cython
 
 from pyraft_fast._commands.machine_call cimport source_of
-from pyraft_fast._commands.state.computed cimport Executor
+from pyraft_fast._store.computed cimport Executor
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._state.transaction cimport MachineTransaction
 

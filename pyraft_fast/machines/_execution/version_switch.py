@@ -14,10 +14,10 @@ from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast._commands.machine_call import PROGRAM, source_of
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.computed import Executor
-from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.computed import Executor
+from pyraft_fast._store.words import Words, arity_error
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.machines._execution.interfaces import Versions
 from pyraft_fast.machines._execution.runner import CommandRun

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 from copy import deepcopy
 from typing import Any
 
-from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.state.results import StoreChange, store_change
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store import ttl_pause
+from pyraft_fast._store.results import StoreChange, store_change
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType

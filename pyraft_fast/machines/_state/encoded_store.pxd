@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._commands.state.results cimport store_change
+from pyraft_fast._store.results cimport store_change
 from pyraft_fast._native._keyspace cimport asked, get_untracked
 from pyraft_fast.machines._state.overlay cimport Overlay
 from pyraft_fast.machines._state.transaction cimport MachineTransaction

@@ -14,9 +14,9 @@ from collections.abc import Collection, Iterable
 from itertools import filterfalse
 from typing import Any, Final
 
-from pyraft_fast._commands.state.results import StoreChange, store_change
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._keyspace import asked, get_untracked
+from pyraft_fast._store.results import StoreChange, store_change
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.interfaces import EarlierDefaults, ItemConversion
 from pyraft_fast.machines._state.transaction import MachineTransaction

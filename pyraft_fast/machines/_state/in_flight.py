@@ -13,7 +13,7 @@ from collections import deque
 from typing import TypeAlias
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.results import StoreChange
+from pyraft_fast._store.results import StoreChange
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Protocol, TypeAlias
 
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.write_set import WriteSet
 from pyraft_fast.machines._values.value_type import ValueType
 

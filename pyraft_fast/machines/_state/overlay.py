@@ -28,7 +28,7 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._native._keyspace import get_untracked
 
 if TYPE_CHECKING:
-    from pyraft_fast._commands.state.store import Store
+    from pyraft_fast._store.store import Store
 
 # A subscriber is dropped once its unseen names exceed twice the items in flight, plus this many.
 UNSEEN_SPARE: Final = 64

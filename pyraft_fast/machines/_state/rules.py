@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, TypeAlias
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
+from pyraft_fast._store import rules
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast.machines._values.value_type import ValueType
 
 # A `StoreView` or a `StoredDict`. Their modules import this one.

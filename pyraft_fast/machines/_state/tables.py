@@ -15,8 +15,8 @@ from copy import deepcopy
 from datetime import timedelta
 from typing import Any, Final
 
-from pyraft_fast._commands.state.results import StoreChange
 from pyraft_fast._native._keyspace import storable
+from pyraft_fast._store.results import StoreChange
 from pyraft_fast.machines._state.encoded_store import EncodedStore
 from pyraft_fast.machines._state.expiry import keeps_expiry, warn_guessed_expiry
 from pyraft_fast.machines._state.scans import ScannableView

@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
-from pyraft_fast._commands.state.results import StoreChange
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.results import StoreChange
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.key_order import KeyOrder
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.views import DerivedView

@@ -13,8 +13,8 @@ from typing import Any, get_args
 import msgspec
 
 from pyraft_fast.machines._values import notices
-from pyraft_fast.machines._values.foreign import foreign_or_none
 from pyraft_fast.machines._values.messages import title_of
+from pyraft_fast.machines._values.opaque import foreign_or_none
 from pyraft_fast.machines._values.plain import from_json, plain, to_json
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.purpose import Purpose

@@ -36,8 +36,8 @@ from pyraft_fast.machines._values.codecs import (
     RecordCodec,
     TupleCodec,
 )
-from pyraft_fast.machines._values.foreign import Foreign
-from pyraft_fast.machines._values.foreign_records import names_by_alias
+from pyraft_fast.machines._values.opaque import Foreign
+from pyraft_fast.machines._values.opaque_records import names_by_alias
 from pyraft_fast.machines._values.two_formats import TwoFormats
 
 # These decide the paths in stored catalogs, so they must not change. The second limit keeps the

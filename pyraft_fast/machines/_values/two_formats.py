@@ -37,8 +37,8 @@ from pyraft_fast.machines._values.codecs import (
     TupleCodec,
 )
 from pyraft_fast.machines._values.equality import is_same
-from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.iterators import drained, listed
+from pyraft_fast.machines._values.opaque import Foreign
 from pyraft_fast.machines._values.plain import decode, encode, from_json, plain
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.purpose import ANSWER, INNER_ARGUMENT, RETURN, SHOW, Purpose

@@ -22,7 +22,7 @@ from pyraft_fast.machines._values.codecs import (
     RecordCodec,
     TupleCodec,
 )
-from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.opaque import Foreign
 from pyraft_fast.machines._values.places import Edge, edges_of, homes_in
 from pyraft_fast.machines._values.plain import decode, encode
 from pyraft_fast.machines._values.purpose import ENCODE

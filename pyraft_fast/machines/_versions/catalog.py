@@ -13,10 +13,10 @@ from typing import Any
 
 import msgspec
 
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.databases import Databases
-from pyraft_fast._commands.state.kinds import Kinds
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.databases import Databases
+from pyraft_fast._store.kinds import Kinds
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._versions.labels import Labels
 from pyraft_fast.machines._versions.problems import Problem, read_problem

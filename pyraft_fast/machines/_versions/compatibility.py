@@ -7,7 +7,7 @@ rollout, old callers still send some. The earlier class may be gone, so we compa
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state.timer_holds import TIMER_FIELDS
+from pyraft_fast._store.timer_holds import TIMER_FIELDS
 from pyraft_fast.machines._versions.catalog import CatalogEntry, call_key
 from pyraft_fast.machines._versions.evolution import Evolution
 from pyraft_fast.machines._versions.labels import TAGGED, relabelings, replacements, reuses

@@ -13,8 +13,8 @@ from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._base.limits import KIB
-from pyraft_fast._commands.state.computed import Interrupted
 from pyraft_fast._native._entry import packb
+from pyraft_fast._store.computed import Interrupted
 from pyraft_fast.machines._classes.timer_table import TimerTable
 from pyraft_fast.machines._state.store_view import StoreView
 from pyraft_fast.machines._values.conversions.state import noting

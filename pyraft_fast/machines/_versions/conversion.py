@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 
-from pyraft_fast._commands.state.kinds import SPARE
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._store.kinds import SPARE
 from pyraft_fast.machines._state.tables import StoredDict
 
 # Takes an item's name and its old stored value, and returns the new stored value.

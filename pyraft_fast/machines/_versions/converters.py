@@ -22,7 +22,7 @@ from itertools import product
 from typing import Any
 
 from pyraft_fast._commands.running_loop import with_loop
-from pyraft_fast._commands.state.computed import Interrupted
+from pyraft_fast._store.computed import Interrupted
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._classes.timer_table import TimerTable

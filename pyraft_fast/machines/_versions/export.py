@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from typing import Any, TypeAlias
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.results import StoreChange, store_change
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.results import StoreChange, store_change
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._versions.catalog import stores_of
 from pyraft_fast.machines._versions.conversion import TableConverter
 from pyraft_fast.machines._versions.migration import Migration

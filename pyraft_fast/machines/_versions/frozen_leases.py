@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._commands.state import ttl_pause
+from pyraft_fast._store import ttl_pause
 from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._versions.lineage import Job
 from pyraft_fast.machines._versions.transition import Transition

@@ -14,9 +14,9 @@ from contextlib import closing
 from typing import Any, Final
 from urllib.parse import quote
 
-from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import MIGRATE, MachineOffer, MigrationHost
 from pyraft_fast._output.development import is_program_outdated, remember
+from pyraft_fast._store.computed import Executor
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.forked import ForkedJob, JobResults

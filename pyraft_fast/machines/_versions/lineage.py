@@ -15,8 +15,8 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any, Protocol, TypeAlias
 
-from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._store.agreement import MACHINES
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._classes.field_migrations import FieldMigration
 from pyraft_fast.machines._classes.machine import Machine

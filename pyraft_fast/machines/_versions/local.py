@@ -15,8 +15,8 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from pyraft_fast._base.serialization import packb, unpackb
-from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import NodeOffers
+from pyraft_fast._store.computed import Executor
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.driver import MigrationDriver

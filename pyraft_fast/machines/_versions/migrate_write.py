@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.computed import Interrupted
+from pyraft_fast._store.computed import Interrupted
 from pyraft_fast.errors import CommandError, TryAgain, text_of
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.mistakes import check_finished

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyraft_fast._commands.state.timer_holds import hold_name, holds_of
+from pyraft_fast._store.timer_holds import hold_name, holds_of
 from pyraft_fast.machines._classes.converts import unclaimed_fields
 from pyraft_fast.machines._classes.state_fields import VERSION
 from pyraft_fast.machines._state.containers import DefaultTable

@@ -34,8 +34,8 @@ import msgspec
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands import pins
-from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.upgrades import PeerReleases
+from pyraft_fast._store.agreement import unpinned
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.machines._classes.method import Method
 from pyraft_fast.machines._values.codecs import RecordCodec

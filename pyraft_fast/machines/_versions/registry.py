@@ -13,10 +13,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.computed import Executor
-from pyraft_fast._commands.state.kinds import Kinds
-from pyraft_fast._commands.state.results import unpack_result
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
     MIGRATE,
@@ -25,6 +21,10 @@ from pyraft_fast._commands.upgrades import (
     MigrationHost,
     NodeOffers,
 )
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.computed import Executor
+from pyraft_fast._store.kinds import Kinds
+from pyraft_fast._store.results import unpack_result
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._versions import catalog

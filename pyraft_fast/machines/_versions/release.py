@@ -11,9 +11,9 @@ from collections.abc import Callable
 from functools import cached_property
 
 from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._commands.state.kinds import Kinds
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._store.kinds import Kinds
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Shape, shape_of

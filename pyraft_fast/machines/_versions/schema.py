@@ -32,8 +32,8 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.opaque import Foreign
 from pyraft_fast.machines._values.places import FieldWalk, edges_of, places_in
 from pyraft_fast.machines._values.rare_codecs import Backlink, Deque
 from pyraft_fast.machines._values.value_type import ValueType

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.databases import Databases
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MigrationHost, NodeOffers
+from pyraft_fast._store.agreement import MACHINES
+from pyraft_fast._store.databases import Databases
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.driver import MigrationDriver

@@ -27,12 +27,12 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.state.agreement import MACHINES, read_value
-from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._commands.state.kinds import SPARE
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._store import ttl_pause
+from pyraft_fast._store.agreement import MACHINES, read_value
+from pyraft_fast._store.computed import outdate
+from pyraft_fast._store.kinds import SPARE
+from pyraft_fast._store.store import Store
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version

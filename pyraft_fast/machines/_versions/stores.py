@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.state.databases import Databases
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._store.databases import Databases
+from pyraft_fast._store.store import Store
 
 
 def swap(databases: Databases[Store], store_name: str, other: str) -> None:

@@ -22,7 +22,7 @@ from tests.e2e.exact_data.programs import (
     PlainNode,
     draw_program,
 )
-from tests.e2e.sharding.nodes import groups, tool
+from tests.e2e.groups.nodes import groups, tool
 from tests.support.thresholds import as_source, draw_counter, draw_thresholds
 from tests.unit.commands.conftest import redis_client  # noqa: F401
 

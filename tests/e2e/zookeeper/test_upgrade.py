@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.zookeeper.wire import Code
+from pyraft_fast._store.agreement import LEVEL_MIN
 from tests.e2e.cluster import PATIENT, Node, eventually
 from tests.e2e.released import PREVIOUS, released
 from tests.e2e.zookeeper import protocol as zk

@@ -9,11 +9,11 @@ import pytest
 from pydantic import AfterValidator
 
 from pyraft_fast import Leases, Machine, Timers, read, write
-from pyraft_fast._commands.state import rules
+from pyraft_fast._server.time_limits.leader_watch import BUSY
 from pyraft_fast._server.time_limits.suspects import SUSPECT_COMMAND_CALLS
-from pyraft_fast._server.time_limits.takeover import BUSY
 from pyraft_fast._server.time_limits.trials import CHILDREN_MAX
 from pyraft_fast._server.time_limits.watches import BUSY_SECONDS
+from pyraft_fast._store import rules
 from pyraft_fast.machines._classes.timer_table import TimerTable
 from tests.sim.cluster import Cluster
 from tests.sim.loop import running_process

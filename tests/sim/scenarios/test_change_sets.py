@@ -10,10 +10,10 @@ import pytest
 from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.data.once import ANSWERS, PACKED
 from pyraft_fast._commands.envelope import session_name
-from pyraft_fast._commands.state.computed import COMPUTED, ResultHeader
 from pyraft_fast._ipc.pipe import ExecutedBatch
 from pyraft_fast._native._entry import ANY_SENDER, header
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
+from pyraft_fast._store.computed import COMPUTED, ResultHeader
 from pyraft_fast._tools.data.timeline import system_commands
 from pyraft_fast.future import Future
 from pyraft_fast.protocol._plain import pack_plain

@@ -12,10 +12,10 @@ import pytest
 
 from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast._base.limits import RECORD_BYTES_MAX
-from pyraft_fast._commands.state.computed import ResultHeader
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.machine_writes import entry as pending_entry
 from pyraft_fast._server.machine_writes import pipeline
+from pyraft_fast._store.computed import ResultHeader
 from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncertain
 from pyraft_fast.protocol._failures import RemoteTraceback
 from tests.sim.bugs import named

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode
-from pyraft_fast._commands.state.repairs import SUSPENDED
 from pyraft_fast._output.development import SOURCES_VARIABLE
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store.repairs import SUSPENDED
 from tests.sim.cluster import Cluster
 
 

@@ -10,7 +10,7 @@ import pytest
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._ipc import pipe
-from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.connections.connection import Connection
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.machine_writes.entry import Execution
 from pyraft_fast._server.writes.propose import Proposer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast._base.limits import MIB
-from pyraft_fast._commands.state.footprint import Footprint
+from pyraft_fast._store.footprint import Footprint
 
 ALIAS = "local rcall = redis.call\n"
 PUSH = "return redis.call('RPUSH', 'jobs', 'x')"

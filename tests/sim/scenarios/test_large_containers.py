@@ -8,9 +8,9 @@ import re
 import pytest
 
 from pyraft_fast import raft
-from pyraft_fast._commands.state import full_checks
 from pyraft_fast._server.digests import check_scheduler
 from pyraft_fast._server.snapshots.replay_cost import ReplayCost
+from pyraft_fast._store import full_checks
 from tests.sim.cluster import Cluster
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store import rules
+from pyraft_fast._store.agreement import LEVEL_MIN
 from tests.sim.cluster import Cluster
 
 

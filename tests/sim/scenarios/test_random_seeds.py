@@ -5,10 +5,10 @@ from itertools import product
 import pytest
 
 from pyraft_fast import raft, testing
-from pyraft_fast._commands.state.rng import SeededRandom, independent_random
 from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.machine_writes.routing import INSIDE_BITS
 from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store.rng import SeededRandom, independent_random
 from tests.sim.cluster import Cluster
 
 

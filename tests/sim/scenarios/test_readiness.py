@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, write
-from pyraft_fast._server.shard import turn
+from pyraft_fast._server.replica import turn
 from pyraft_fast._tools.console.status import add_problems, summarize
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.node import RaftNode

@@ -3,8 +3,8 @@
 import pytest
 
 from pyraft_fast import raft
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.codes import ALIAS, freeze
+from pyraft_fast._store import rules
+from pyraft_fast._store.codes import ALIAS, freeze
 from tests.sim.cluster import Cluster
 from tests.support.thresholds import using
 

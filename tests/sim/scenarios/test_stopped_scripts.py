@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state.script_cache import sha_of
+from pyraft_fast._store.script_cache import sha_of
 
 SLOW = "redis.call('incr', 'begun') for _ = 1, 3e5 do end return redis.call('incr', 'done')"
 

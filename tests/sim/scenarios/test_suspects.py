@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.repairs import RESUME
+from pyraft_fast._store import rules
+from pyraft_fast._store.repairs import RESUME
 from tests.sim.cluster import Cluster, Node
 
 ODD: set[str] = set()  # the nodes on which the next call has another result

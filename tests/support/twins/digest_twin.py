@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast._commands.types.sets import SetReply
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.types.sets import SetReply
 
 WORD = (1 << 64) - 1
 LIMITS = (128, 16, 8, 4)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from pyraft_fast._commands.words import byte_text, text
+from pyraft_fast._store.words import byte_text, text
 
 
 def fits(pattern: bytes, word: str) -> bool:

@@ -10,8 +10,8 @@ import pytest
 from pyraft_fast._calling.operation import CommandKind, Operation
 from pyraft_fast._calling.sessions import ClusterClock, Sessions, end_session_commands
 from pyraft_fast._commands.data.once import SESSIONS, Once
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import Forgotten
 
 START_MS = 1_000_000

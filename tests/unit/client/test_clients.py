@@ -15,7 +15,7 @@ import pytest
 
 from pyraft_fast._commands.data import once
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._server.clients import connection_commands
+from pyraft_fast._server.clients.features import connection_commands
 from pyraft_fast.client import _rules as rules
 from pyraft_fast.errors import (
     ClusterDown,

@@ -13,7 +13,7 @@ from unittest import mock
 from typing_extensions import Self
 
 from pyraft_fast import Node
-from pyraft_fast._server.relay import rendezvous
+from pyraft_fast._server.shared_node import rendezvous
 from pyraft_fast.client import AsyncClient, Client
 
 T = TypeVar("T")

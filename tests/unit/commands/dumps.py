@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from pyraft_fast._commands.words import text
 from pyraft_fast._native._rdb import crc64
+from pyraft_fast._store.words import text
 
 EDGES = [
     "", "0", "12", "13", "127", "128", "-1", "-4096", "4095", "4096", "-4097", "32767", "-32768",

@@ -10,15 +10,15 @@ import msgpack
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.rng import SeededRandom
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.table import unknown_command
-from pyraft_fast._commands.words import arity_error
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._entry_level import begin_entry, end_entry
 from pyraft_fast._native._raw_text import decode_raw
-from pyraft_fast._server.clients import connection_commands  # noqa: F401  # known on each real node
+from pyraft_fast._server.clients.features import connection_commands  # noqa: F401  # known on each real node
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.rng import SeededRandom
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import arity_error
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.worker.worker import Worker

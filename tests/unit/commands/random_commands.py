@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.words import text
 
 Command = list[Any]
 KEYS = ["a", "b", "c", "{t}d", "cl\u00e9", text(b"\xff\x00k")]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import redis
 
-from pyraft_fast._commands.words import raw, text
+from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import RaftException
 from tests.unit.commands.fake_node import FakeNode, shown
 from tests.unit.commands.random_commands import Command

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast._store.agreement import LEVEL, Agreement
 from tests.support.peers import version_of
 from tests.unit.commands.fake_node import FakeNode
 

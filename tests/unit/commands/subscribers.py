@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._commands.notifications.channels import PATTERN, PubSubMessage
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import RaftException
 from tests.unit.commands.fake_node import FakeNode
 

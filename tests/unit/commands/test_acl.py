@@ -16,8 +16,8 @@ from pyraft_fast._commands.acl.plans import plan_of
 from pyraft_fast._commands.acl.user import User, hash_of
 from pyraft_fast._commands.acl.users import STORE
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import RaftException
 from pyraft_fast.machines._machines import Machines
 from tests.support.peers import REDIS_7, VALKEY, require_version

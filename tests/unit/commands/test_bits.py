@@ -7,8 +7,8 @@ import pytest
 from pyraft_fast._base.limits import BULK_BYTES_MAX
 from pyraft_fast._commands.data import bits
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import FakeNode
 

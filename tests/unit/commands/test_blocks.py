@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from pyraft_fast._commands.types.blocks import Blocks
+from pyraft_fast._store.types.blocks import Blocks
 
 
 @pytest.mark.parametrize("seed", range(3))

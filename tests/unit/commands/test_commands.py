@@ -12,9 +12,9 @@ import pytest
 
 from pyraft_fast._base.limits import ARGC_MAX
 from pyraft_fast._commands.data import strings, tree
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
-from pyraft_fast._commands.words import glob, integer, number, raw, text
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet
+from pyraft_fast._store.words import glob, integer, number, raw, text
 from pyraft_fast.errors import CommandError, WrongType
 from tests.support.spies import spy
 from tests.unit.commands.fake_node import START_MS, FakeNode, in_entry, shown

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.databases import COUNT_FIRST
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._keyspace import Keyspace
+from pyraft_fast._store.databases import COUNT_FIRST
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import StorageError
 
 

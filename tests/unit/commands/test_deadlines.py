@@ -5,12 +5,12 @@ import sys
 
 import pytest
 
+from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._native._keyspace import Deadlines, KeyTracker
+from pyraft_fast._store import rules
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.value_check import writing
 from pyraft_fast.errors import CommandError
 from tests.support.samples import sample
 

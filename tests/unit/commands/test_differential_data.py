@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.words import text
 from tests.support.samples import sample
 from tests.unit.commands.random_commands import (
     Command,

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast._store.agreement import LEVEL, Agreement
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.redis_replies import compared, of_redis, ours

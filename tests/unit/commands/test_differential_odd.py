@@ -17,8 +17,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._resp import encode_command, encode_into
+from pyraft_fast._store.words import raw, text
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.random_commands import FAMILIES, KEYS, MEMBERS, Command, Dealer

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._entry import packb
 from pyraft_fast._rdb.writer import FORMS, length
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError
 from tests.support.peers import version_of
 from tests.support.twins.rdb_twin import encode_listpack

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.spec import SPECS, WRITE
-from pyraft_fast._commands.words import text
 from pyraft_fast._rdb.payload import dump_value
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import RaftException
 from tests.support.samples import IS_LONG
 from tests.unit.commands.random_commands import FAMILIES, Command, Dealer, popping

@@ -9,9 +9,9 @@ from itertools import product
 import pytest
 
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.footprint import Footprint
-from pyraft_fast._commands.types import LongList
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.footprint import Footprint
+from pyraft_fast._store.types import LongList
 from pyraft_fast.errors import RaftException
 from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import FakeNode

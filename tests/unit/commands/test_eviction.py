@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data.eviction import Policy, do_evict
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import POLICIES
 from pyraft_fast._native._memory import Rng, UsageHandler, Uses, sample
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import FakeNode
 

@@ -5,12 +5,12 @@ import sys
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.types import LongList, RedisList, RedisSet, SortedSet
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._keyspace import layout_holds
 from pyraft_fast._storage.parts import PartJoiner
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.types import LongList, RedisList, RedisSet, SortedSet
+from pyraft_fast._store.value_check import writing
 from tests.unit.commands.fake_node import at_level
 
 COUNT = 50_000

@@ -9,12 +9,12 @@ import pytest
 
 from pyraft_fast._base.limits import LIBRARIES_BYTES_MAX
 from pyraft_fast._commands.lua.engine import FLAGS
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.codes import LIBRARY
-from pyraft_fast._commands.state.libraries import Libraries
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import text
 from pyraft_fast._native._rdb import crc64
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.codes import LIBRARY
+from pyraft_fast._store.libraries import Libraries
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import StorageError
 from tests.support.peers import REDIS_7, REDIS_8, require_version
 from tests.unit.commands.fake_node import FakeNode, shown

@@ -11,14 +11,14 @@ import pytest
 
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.words import text
 from pyraft_fast._native._entry import Packed, packb, unpackb
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._rdb.files import Key, read_file, write_file
 from pyraft_fast._rdb.payload import restore_value
 from pyraft_fast._rdb.reader import RdbReader
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.value_check import writing
+from pyraft_fast._store.words import text
 from pyraft_fast._tools.data.pieces import lifetimes_of, pieces_of
 from pyraft_fast._tools.data.scratch import Scratch
 from pyraft_fast.errors import RaftException

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state.rules import UNKNOWN_IDLE_TIMES
+from pyraft_fast._store.rules import UNKNOWN_IDLE_TIMES
 from tests.unit.commands.fake_node import at_level
 
 

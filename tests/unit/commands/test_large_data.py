@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data import picks
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._elements import layouts_hold
 from pyraft_fast._native._entry import Packed
 from pyraft_fast._native._keyspace import storable
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.words import raw, text
 from tests.unit.commands.fake_node import START_MS, FakeNode
 from tests.unit.commands.redis_replies import of_redis, ours
 

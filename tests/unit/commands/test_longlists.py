@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.codes import clone, freeze, thaw
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import Packed, packed, unpacked, unpacked_part
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.codes import clone, freeze, thaw
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import LongList, RedisList
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.copies import copied, copy_small
 from pyraft_fast._native._keyspace import ReadHandler
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.copies import copied, copy_small
 from pyraft_fast.errors import RaftException
 from tests.unit.commands import random_commands as basic
 from tests.unit.commands import random_data_commands as derived

@@ -10,9 +10,9 @@ import pytest
 
 from pyraft_fast._commands.noop import RUN_HERE
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.syntax import KEY_WORDS, pieces
 from pyraft_fast._native._resp import encode
+from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast.errors import RaftException
 from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import snapshot_of

@@ -15,14 +15,14 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.codes import freeze
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.state.watches import Watch
-from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import Packed, packed, unpacked
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.codes import freeze
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.value_check import writing
+from pyraft_fast._store.watches import Watch
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown, snapshot_of
 from tests.unit.commands.random_commands import FAMILIES, KEYS, Command, Dealer

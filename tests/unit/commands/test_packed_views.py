@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.codes import SORTED_SET, freeze
-from pyraft_fast._commands.state.watches import Watch
-from pyraft_fast._commands.words import text
 from pyraft_fast._native._entry import Packed, packb, unpacked
 from pyraft_fast._native._resp import encode
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.codes import SORTED_SET, freeze
+from pyraft_fast._store.watches import Watch
+from pyraft_fast._store.words import text
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
 from tests.unit.commands.random_commands import Command, Dealer, generic, hashes, lists, sets, zsets

@@ -16,12 +16,12 @@ from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.lua.sizes import weigh
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
-from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._commands.state.watches import Watch
-from pyraft_fast._commands.types import LongList, RedisSet, SortedSet, Stream
 from pyraft_fast._native._keyspace import BUILT_IN, FullCheck, OutcomeHandler
 from pyraft_fast._native._raw_text import RawText, ValueFilter, decode_raw, has_raw
 from pyraft_fast._native._resp import Parser, encode, encode_command
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.types import LongList, RedisSet, SortedSet, Stream
+from pyraft_fast._store.watches import Watch
 from tests.support.long_words import BINARY, EMOJI, LONG_WORDS
 from tests.support.samples import IS_LONG, sample
 from tests.unit.commands.fake_node import FakeNode, at_level, snapshot_of

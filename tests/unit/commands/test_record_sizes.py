@@ -9,9 +9,9 @@ from contextlib import nullcontext
 import pytest
 
 from pyraft_fast._commands.data.lists import do_rpush
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.types import LongList, RedisList
+from pyraft_fast._store import rules
+from pyraft_fast._store.types import LongList, RedisList
+from pyraft_fast._store.value_check import writing
 from tests.unit.commands.fake_node import at_level, in_entry, reloaded
 
 REVISITS_MAX = 1 << 17  # as in _keyspace_writing.pxi

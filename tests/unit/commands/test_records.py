@@ -8,11 +8,11 @@ from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.records import RECORD, Record, dump_record
 from pyraft_fast._commands.handlers.calls import HandlerRun
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state import codes, rules
-from pyraft_fast._commands.types import LongList, RedisList, RedisSet, Stream
-from pyraft_fast._commands.words import text
 from pyraft_fast._native._entry import packb
 from pyraft_fast._rdb.payload import FOOTER_BYTES, TYPED_MARK, seal
+from pyraft_fast._store import codes, rules
+from pyraft_fast._store.types import LongList, RedisList, RedisSet, Stream
+from pyraft_fast._store.words import text
 from pyraft_fast._tools.data import pieces
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import START_MS, at_level, reloaded, snapshot_of

@@ -10,7 +10,7 @@ import pytest
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._store.agreement import Agreement
 from tests.unit.commands.fake_node import FakeNode, shown
 from tests.unit.commands.redis_replies import of_redis, ours
 from tests.unit.commands.redis_versions import CHANGES, is_7_4, node_like

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.scans import repeatable_page, whole_order
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.scans import repeatable_page, whole_order
+from pyraft_fast._store.store import Store
 from tests.support.samples import sample
 from tests.support.twins import released_scans
 from tests.unit.commands.fake_node import FakeNode, at_level, shown

@@ -8,8 +8,8 @@ import pytest
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.lua import budgeted_run, engine
-from pyraft_fast._commands.state.script_cache import sha_of
-from pyraft_fast._commands.state.script_limits import STOPPED_MAX, stopped_scripts
+from pyraft_fast._store.script_cache import sha_of
+from pyraft_fast._store.script_limits import STOPPED_MAX, stopped_scripts
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level, reloaded
 

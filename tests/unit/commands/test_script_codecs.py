@@ -12,8 +12,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.lua import engine
-from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import CommandError, ReplyError
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, at_level, shown

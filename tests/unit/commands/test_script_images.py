@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.lua import engine
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import ReplyError
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import at_level

@@ -10,9 +10,9 @@ from random import Random
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._native._lua import shortest_text
 from pyraft_fast._native._resp import encode
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import ReplyError
 from tests.support.peers import REDIS_7, require_version
 from tests.unit.commands.fake_node import at_level

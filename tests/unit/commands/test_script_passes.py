@@ -6,7 +6,7 @@ import pytest
 
 from pyraft_fast._commands.lua import engine
 from pyraft_fast._commands.lua.script_run import SCRIPT_COMMANDS
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import at_level
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from tests.unit.commands.fake_node import at_level
 
 # Strings come from replies, from codecs and from Lua itself, and are dropped and made again. The

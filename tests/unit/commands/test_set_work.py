@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyraft_fast._commands.types import RedisSet
+from pyraft_fast._store.types import RedisSet
 from tests.unit.commands.fake_node import FakeNode, shown
 
 MEMBERS = 500

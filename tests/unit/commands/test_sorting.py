@@ -8,8 +8,8 @@ import pytest
 
 from pyraft_fast._commands.data import sort, subsequence
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.words import text
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import FakeNode
 

@@ -11,7 +11,9 @@ import pytest
 from pyraft_fast import RaftNode
 from pyraft_fast._commands.spec import SPECS, CommandSpec, Source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
-from pyraft_fast._server.clients import connection_commands  # the last module with commands
+from pyraft_fast._server.clients.features import (
+    connection_commands,  # the last module with commands
+)
 from pyraft_fast.ready import Queue
 from tests import ROOT
 from tests.unit.commands.fake_node import FakeNode

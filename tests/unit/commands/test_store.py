@@ -13,12 +13,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.codes import PLAIN, freeze, thaw
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.state.watches import Watch
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.codes import PLAIN, freeze, thaw
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.value_check import writing
+from pyraft_fast._store.watches import Watch
 from pyraft_fast.errors import CommandError, StorageError
 from tests import ROOT
 from tests.unit.commands.fake_node import FakeNode, reloaded, shown
@@ -333,7 +333,7 @@ def test_keys_that_expire_together_are_removed_a_few_at_a_time(
     monkeypatch: pytest.MonkeyPatch, level: int
 ) -> None:
     """The order must not depend on when the deadlines were set, which snapshots do not record."""
-    monkeypatch.setattr("pyraft_fast._commands.state.behaviour.Behaviour.due_max", 7)
+    monkeypatch.setattr("pyraft_fast._store.behaviour.Behaviour.due_max", 7)
     rng = random.Random(5)
     deadlines = {f"k{number}": rng.choice([100, 150, 200, 300]) for number in range(200)}
     stores = []
@@ -364,7 +364,7 @@ def test_keys_that_expire_together_are_removed_a_few_at_a_time(
 def test_a_program_finds_no_due_keys_that_came_from_another_database(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("pyraft_fast._commands.state.behaviour.Behaviour.due_max", 1)
+    monkeypatch.setattr("pyraft_fast._store.behaviour.Behaviour.due_max", 1)
     store = Store()
     store.agree(Agreement(2))
     other = store.databases.enter(1)

@@ -8,8 +8,8 @@ import pytest
 
 from pyraft_fast._commands.data import once
 from pyraft_fast._commands.envelope import NumberedWrite
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.store import Store
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import Forgotten
 
 

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._commands.state.rng import SeededRandom
-from pyraft_fast._commands.types import Pairs, RedisList, RedisSet, SetReply, SortedSet
+from pyraft_fast._store.rng import SeededRandom
+from pyraft_fast._store.types import Pairs, RedisList, RedisSet, SetReply, SortedSet
 
 items = st.lists(st.integers(0, 5), max_size=12)
 indexes = st.integers(-14, 14)

@@ -16,13 +16,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.data import lists, strings
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.codes import freeze, thaw
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.types import RedisList, RedisSet, SetReply, SortedSet, TreeNode
 from pyraft_fast._native import _entry, _keyspace
+from pyraft_fast._store import rules
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.codes import freeze, thaw
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import RedisList, RedisSet, SetReply, SortedSet, TreeNode
+from pyraft_fast._store.value_check import writing
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol._plain import pack_plain
 from tests.support.samples import sample

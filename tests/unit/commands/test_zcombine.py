@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast._commands.data import zcombine
-from pyraft_fast._commands.types import Pairs
+from pyraft_fast._store.types import Pairs
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import FakeNode
 

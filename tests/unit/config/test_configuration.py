@@ -16,7 +16,7 @@ from pyraft_fast._config.files.directives import OWN, SHORT_FLAGS
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._config.settings import SETTINGS, Settings
 from pyraft_fast._config.syntax import read_directives
-from pyraft_fast._server.sharding.launcher import flags_of
+from pyraft_fast._server.groups.launcher import flags_of
 from pyraft_fast.errors import ConfigError
 from tests.support.setting_values import GOOD, SWITCHES
 

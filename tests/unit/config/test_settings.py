@@ -71,7 +71,7 @@ BAD: dict[str, list[str]] = {
 
 def test_every_setting_is_tried_here() -> None:
     files = {"password_file", "tls_key_pass_file"}  # in test_passwords.py
-    paired = {"group_seeds"}  # valid only with a group; in _server/sharding/
+    paired = {"group_seeds"}  # valid only with a group; in _server/groups/
     assert GOOD.keys() | SWITCHES | files | paired == SETTINGS.keys()
 
 

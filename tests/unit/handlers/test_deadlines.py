@@ -3,11 +3,11 @@
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.copies import copy_small
-from pyraft_fast._commands.state.value_check import writing
-from pyraft_fast._commands.state.view import DataView
+from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._native._keyspace import ReadHandler
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.copies import copy_small
+from pyraft_fast._store.value_check import writing
 
 NOW_MS = 1_700_000_000_000
 

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 import pytest
 
-from pyraft_fast._commands.state.codes import TAGGED, freeze, thaw
 from pyraft_fast._native._entry_level import begin_entry, end_entry
+from pyraft_fast._store.codes import TAGGED, freeze, thaw
 from pyraft_fast.errors import CommandError, RaftException, StorageError
 from tests.unit.handlers.running import NOT_COMPARED, running
 

@@ -7,10 +7,10 @@ from datetime import datetime, timedelta
 import pytest
 
 from pyraft_fast import Machine, Timers, raft, read, write
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.state.view import DataView
+from pyraft_fast._commands.data_view import DataView
 from pyraft_fast._storage.snapshot import read_meta
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.store import Store
 from pyraft_fast.testing import Cluster, _consensus
 from tests.unit.server.fake import FakeLog, running
 

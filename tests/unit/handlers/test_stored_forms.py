@@ -6,8 +6,8 @@ from enum import Enum
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._native._entry_level import begin_entry, end_entry
+from pyraft_fast._store.types import LongList, RedisList
 from tests.unit.handlers.running import NOT_COMPARED, running
 
 pytestmark = NOT_COMPARED

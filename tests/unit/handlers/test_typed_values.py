@@ -6,10 +6,10 @@ import pytest
 
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.data.lists import do_lrem
-from pyraft_fast._commands.state.codes import TAGGED, freeze, thaw
-from pyraft_fast._commands.types import LongList
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._native._resp import encode
+from pyraft_fast._store.codes import TAGGED, freeze, thaw
+from pyraft_fast._store.types import LongList
 from pyraft_fast.errors import CommandError, StorageError
 from tests.unit.commands.fake_node import at_level, in_entry
 from tests.unit.handlers.running import NOT_COMPARED

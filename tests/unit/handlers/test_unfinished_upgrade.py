@@ -5,10 +5,10 @@ from decimal import Decimal
 
 import pytest
 
-from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._server.snapshots.snapshot import write_in_oldest_format
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import Meta, read_items, read_meta
+from pyraft_fast._store.value_check import writing
 from pyraft_fast.errors import CommandError, SnapshotError
 from tests.unit.commands.fake_node import at_level, in_entry
 

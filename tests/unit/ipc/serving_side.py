@@ -19,11 +19,11 @@ from pyraft_fast._native import _entry
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.dispatch.output import OutputStage
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.shard import turn
-from pyraft_fast._server.shard.log import LogSubsystem
-from pyraft_fast._server.shard.paths import PathSubsystem
-from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._server.shard.subsystem import Context
+from pyraft_fast._server.replica import turn
+from pyraft_fast._server.replica.log import LogSubsystem
+from pyraft_fast._server.replica.paths import PathSubsystem
+from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._server.replica.subsystem import Context
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.state import ShardState

@@ -9,7 +9,7 @@ import os
 
 import pytest
 
-from pyraft_fast._server.shard import turn
+from pyraft_fast._server.replica import turn
 from pyraft_fast._server.snapshots import loader
 from tests.support.samples import IS_LONG
 from tests.unit.ipc.world import ProcessPair

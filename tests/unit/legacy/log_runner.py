@@ -6,7 +6,7 @@ from typing import Any
 
 from pyraft_fast import RaftNode
 from pyraft_fast._commands.spec import declared
-from pyraft_fast._commands.state.agreement import Agreement, unpinned
+from pyraft_fast._store.agreement import Agreement, unpinned
 
 NOW_MS = 1_800_000_000_000
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Index, Table
-from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._store.agreement import Agreement
 from tests.unit.machines.bench import Bench, machine
 
 FIELDS = {"a": Table[str, int], "b": dict[str, int], "all": dict[str, dict[str, int]]}

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
-from pyraft_fast._commands.state.rules import NAMED_TIMERS
 from pyraft_fast._consensus.transport.identity import Hello, Identity, judge_hello, read_hello
 from pyraft_fast._ipc.pipe import BatchToExecute, RoleStatus
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.upgrades.agreement import Program, encode
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
+from pyraft_fast._store.rules import NAMED_TIMERS
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 from tests.unit.server.fake_peers import of_three
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import write
-from pyraft_fast._commands.state.value_check import writing
+from pyraft_fast._store.value_check import writing
 from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Limits, Queue
 from tests.unit.machines.bench import Bench

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 
 from pyraft_fast import Index, read, write
-from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN, Agreement, read_agreement
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.server.versions import ReplayingVersions
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN, Agreement, read_agreement
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast import Machine, RaftNode, read
-from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN, Agreement
-from pyraft_fast._commands.state.results import unpack_result
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN, Agreement
+from pyraft_fast._store.results import unpack_result
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 

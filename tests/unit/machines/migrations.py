@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._store.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.steps import step_words

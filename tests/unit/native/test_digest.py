@@ -18,10 +18,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._commands.state.codes import freeze, thaw
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._native import _entry
 from pyraft_fast._native._keyspace import (
     Deadlines,
@@ -32,6 +28,10 @@ from pyraft_fast._native._keyspace import (
     mix,
 )
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._store.codes import freeze, thaw
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.types.sets import SetReply
 from tests.support.twins import digest_twin
 
 assert Store  # importing it registers the worker's types with the digest

@@ -10,7 +10,6 @@ from zlib import crc32
 
 import pytest
 
-from pyraft_fast._commands.types import RedisList
 from pyraft_fast._native._elements import (
     EARLY_END,
     HashOrder,
@@ -19,6 +18,7 @@ from pyraft_fast._native._elements import (
     layouts_hold,
     places_of,
 )
+from pyraft_fast._store.types import RedisList
 from tests.support.samples import sample
 
 Data = dict[Any, Any]

@@ -12,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._base.limits import SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._commands.state.codes import HASH, LIST, SET, SORTED_SET
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._entry import ChunkItems, Chunks, Packed, unpackb, unpacked
+from pyraft_fast._store.codes import HASH, LIST, SET, SORTED_SET
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import ProtocolError
 from tests.support.samples import examples
 from tests.unit.commands.fake_node import snapshot_of

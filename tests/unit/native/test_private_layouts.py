@@ -39,7 +39,7 @@ MISTAKES = {
 }
 PLAIN_PROGRAM = """
 from pyraft_fast._native import _ahead, _keyspace, _elements, _memory
-from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._store.agreement import Agreement
 from tests.unit.commands.fake_node import FakeNode
 
 assert not (_ahead.layout_holds or _keyspace.layout_holds or _elements.layouts_hold)

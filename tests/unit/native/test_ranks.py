@@ -17,8 +17,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._commands.types import SortedSet
 from pyraft_fast._native._ranks import Ranks
+from pyraft_fast._store.types import SortedSet
 from tests.fuzz.fuzz_ranks import SCORES, TAILS, difference, outcome
 from tests.support.samples import IS_LONG, sample
 from tests.support.twins import ranks_twin

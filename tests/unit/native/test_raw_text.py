@@ -7,11 +7,11 @@ from random import Random
 
 import pytest
 
-from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._native._raw_text import RawText, make_raw
 from pyraft_fast._native._resp import encode, encode_command
+from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import ProtocolError
 from tests.support.long_words import BINARY
 from tests.support.samples import sample

@@ -20,9 +20,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._base.limits import KIB, MIB
-from pyraft_fast._commands.state.codes import freeze
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import (
+from pyraft_fast._ipc.sandbox import Sandbox
+from pyraft_fast._native._entry import packb, packed, unpackb
+from pyraft_fast._native._keyspace import Deadlines, KeyTracker
+from pyraft_fast._native._snapshot import StoreEncoder
+from pyraft_fast._storage.parts import PartJoiner
+from pyraft_fast._store.codes import freeze
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import (
     ExpiringHash,
     LongList,
     RedisList,
@@ -31,12 +36,7 @@ from pyraft_fast._commands.types import (
     Stream,
     TreeNode,
 )
-from pyraft_fast._commands.types.streams import Consumer, ConsumerGroup
-from pyraft_fast._ipc.sandbox import Sandbox
-from pyraft_fast._native._entry import packb, packed, unpackb
-from pyraft_fast._native._keyspace import Deadlines, KeyTracker
-from pyraft_fast._native._snapshot import StoreEncoder
-from pyraft_fast._storage.parts import PartJoiner
+from pyraft_fast._store.types.streams import Consumer, ConsumerGroup
 from pyraft_fast.errors import CommandError, SnapshotError
 from tests.support.platform import LINUX_ONLY
 from tests.support.samples import sample

@@ -6,12 +6,12 @@ from random import Random
 
 import pytest
 
-from pyraft_fast._commands.state.codes import STREAM, freeze, thaw
-from pyraft_fast._commands.types import Stream
 from pyraft_fast._native._entry import ENCODED_ELEMENTS, packb
 from pyraft_fast._native._raw_text import has_raw
 from pyraft_fast._native._streams import EntryBlock, StreamEntries, shown_id
 from pyraft_fast._storage.parts import PartJoiner
+from pyraft_fast._store.codes import STREAM, freeze, thaw
+from pyraft_fast._store.types import Stream
 
 WORDS = ["", "f", "x" * 31, "x" * 32, "é😀", "\udcff" * 300, "y" * 70_000, b"bytes"]
 END = 2**128

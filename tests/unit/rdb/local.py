@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.selection import inside
-from pyraft_fast._commands.words import text
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.selection import inside
+from pyraft_fast._store.words import text
 from pyraft_fast._tools.data.files import copy_file
 from pyraft_fast._tools.data.target import ImportTarget
 from pyraft_fast.errors import RaftException

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._commands.data.once import ANSWERS, SESSIONS
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._native._rdb import crc64
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._storage.snapshot import MAGIC, Meta, write_snapshot
+from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast._tools.data.files import AOF_BASE
 from pyraft_fast.errors import RaftException
 from tests.unit.commands.fake_node import START_MS

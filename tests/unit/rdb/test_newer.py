@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import Agreement
-from pyraft_fast._commands.state.rules import ANY_RDB_VERSION
-from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._rdb import encode_elements
 from pyraft_fast._rdb.payload import restore_value
+from pyraft_fast._store.agreement import Agreement
+from pyraft_fast._store.rules import ANY_RDB_VERSION
+from pyraft_fast._store.words import raw, text
 from pyraft_fast.errors import CommandError
 from tests.support.twins.rdb_twin import encode_listpack
 from tests.unit.commands.dumps import sealed

@@ -8,9 +8,9 @@ import pytest
 
 from pyraft_fast._base.thresholds import thresholds
 from pyraft_fast._commands.data.dump import value_of
-from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._rdb.hashes import ExpiringFields
 from pyraft_fast._rdb.payload import dump_value
+from pyraft_fast._store.codes import freeze
 from pyraft_fast._tools.data.pieces import PIECE_BYTES
 from pyraft_fast.errors import CommandError, Uncertain
 from tests.unit.commands.fake_node import START_MS

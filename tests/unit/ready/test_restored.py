@@ -13,15 +13,15 @@ import pytest
 from msgspec.msgpack import decode
 
 from pyraft_fast import Machine, Timers, write
-from pyraft_fast._commands.state.agreement import MACHINES as CATALOG
-from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion
-from pyraft_fast._commands.state.codes import DATABASE
-from pyraft_fast._commands.state.kinds import Kinds
-from pyraft_fast._commands.state.timer_holds import clock_correction
 from pyraft_fast._server.process.restore import Backup, finish_adjusting, install_backup
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._store.agreement import MACHINES as CATALOG
+from pyraft_fast._store.agreement import Agreement, HandlerVersion
+from pyraft_fast._store.codes import DATABASE
+from pyraft_fast._store.kinds import Kinds
+from pyraft_fast._store.timer_holds import clock_correction
 from pyraft_fast.errors import StartError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._classes.timers import Timer

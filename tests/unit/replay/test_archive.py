@@ -14,21 +14,21 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import AGREE, Agreement
-from pyraft_fast._commands.state.codes import DATABASE
-from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader, system_command
-from pyraft_fast._commands.state.repairs import REPAIR
-from pyraft_fast._commands.targets import SYSTEM_TARGET
-from pyraft_fast._commands.words import text
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, Batch, packb, seal
 from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
-from pyraft_fast._server.sharding.state import ENTRY, STORE
+from pyraft_fast._server.groups.state import ENTRY, STORE
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.outcomes import OutcomeRecord, encode_outcomes
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from pyraft_fast._store.agreement import AGREE, Agreement
+from pyraft_fast._store.codes import DATABASE
+from pyraft_fast._store.computed import COMPUTED, PART, ResultHeader, system_command
+from pyraft_fast._store.repairs import REPAIR
+from pyraft_fast._store.targets import SYSTEM_TARGET
+from pyraft_fast._store.words import text
 from pyraft_fast._tools.data import archiver, inspector
 from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name, entries_name
 from pyraft_fast._tools.data.inspector import Inspector

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data.strings import do_set
-from pyraft_fast._commands.state.selection import within
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._storage import dump, snapshot
+from pyraft_fast._store.selection import within
 from pyraft_fast._tools.replay import states
 from pyraft_fast._tools.replay.differences import held_by, held_in, keys_apart
 from pyraft_fast._tools.replay.tracer import Checksums, Trace

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import HandlerVersion
+from pyraft_fast._store.agreement import HandlerVersion
 from pyraft_fast._tools.replay.forecast import HandlerRollout, forecast
 from tests.unit.machines.bench import Bench, machine
 

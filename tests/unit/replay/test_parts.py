@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._native._keyspace import Deadlines, Keyspace, KeyTracker
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._tools.replay import states
 from pyraft_fast._tools.replay.differences import difference, pack_value
 from pyraft_fast.errors import CommandError

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast import Machine, Timers, write
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._storage import snapshot
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.codes import DATABASE
 from pyraft_fast._tools.data.archive import backup_name
 from pyraft_fast.machines._classes.machine import EPOCH
 from tests.e2e.command_line import command

@@ -18,7 +18,7 @@ import pytest
 
 from pyraft_fast._runtime import forked_child
 from pyraft_fast._server.apply import applier as apply
-from pyraft_fast._server.shard import turn
+from pyraft_fast._server.replica import turn
 from pyraft_fast._server.snapshots import loader, snapshot
 from pyraft_fast._storage.disk import OS_DISK
 from pyraft_fast._storage.snapshot import Meta, write_temporary

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._server.clients.connection_commands import COMMANDS
+from pyraft_fast._server.clients.features.connection_commands import COMMANDS
 from pyraft_fast._server.dispatch.table import DispatchTable
 from tests.unit.server.lone_versions import versions_of
 

@@ -22,9 +22,6 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
-from pyraft_fast._commands.state.computed import SIGNATURE
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import ExecutedBatch, Ready, RoleStatus
 from pyraft_fast._native import _entry
@@ -34,6 +31,9 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.writes import propose
+from pyraft_fast._store.agreement import LEVEL_MIN, Agreement
+from pyraft_fast._store.computed import SIGNATURE
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import InvariantError
 from tests.support.workers import new_worker
 

@@ -16,13 +16,13 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.limits import ANSWER_SECONDS_MAX
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._server.callbacks import Callbacks
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.serving_loop import ServingLoop
+from pyraft_fast._store.agreement import LEVEL, Agreement
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from tests.sim.loop import TURN_SECONDS, HandLoop

@@ -13,12 +13,12 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from pyraft_fast._commands.state.codes import thaw
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._native._system import steady_ms
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest
 from pyraft_fast._storage.snapshot import read_items, verify_snapshot
+from pyraft_fast._store.codes import thaw
 from tests.unit.server.fake import INCARNATION, FakeConsensus, FakeLog
 from tests.unit.server.log_model import CLUSTER, LogModel
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Any, NamedTuple
 
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.codes import freeze
-from pyraft_fast._commands.types import RedisList
 from pyraft_fast._native import _entry
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.codes import freeze
+from pyraft_fast._store.types import RedisList
 
 CLUSTER = 9
 UNKNOWN = "nosuchcommand"  # no node in these tests has a handler for it

@@ -14,7 +14,7 @@ import pytest
 
 from pyraft_fast._runtime.platform import DESCRIPTORS
 from pyraft_fast._server.process.restore import Backup
-from pyraft_fast._server.relay import rendezvous
+from pyraft_fast._server.shared_node import rendezvous
 from pyraft_fast._storage.inputs import unpacked
 from pyraft_fast._tools.data.files import copy_file
 

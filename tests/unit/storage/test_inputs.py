@@ -4,9 +4,9 @@ from unittest import mock
 
 import pytest
 
-from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._server.process.restore import Backup, install_backup
 from pyraft_fast._storage import dump, snapshot
+from pyraft_fast._store.codes import freeze
 from pyraft_fast._tools.data import files
 
 

@@ -9,8 +9,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._base.limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._native._entry import (
     HEADER_SIZE,
     KIND_CHUNK,
@@ -25,6 +23,8 @@ from pyraft_fast._native._entry import (
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._storage import dump, snapshot
 from pyraft_fast._storage.disk import Disk
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.errors import DamagedFile, SnapshotError
 from tests.sim.disk import FakeDisk
 

@@ -12,12 +12,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._base.limits import NESTING_MAX, SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._native._entry import KIND_END, SNAPSHOT_ITEM_BYTES_MAX, Batch, packb, seal
 from pyraft_fast._storage import names, snapshot
 from pyraft_fast._storage.snapshot import Item, PartialSnapshot, StoredItems
+from pyraft_fast._store.agreement import LEVEL
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import RedisSet
 from pyraft_fast.errors import (
     CommandError,
     DamagedFile,

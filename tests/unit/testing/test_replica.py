@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, RaftException, Table, write
-from pyraft_fast._commands.state.agreement import LEVEL
-from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.replica.replica import Shard
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.testing import Cluster
 
 RATE = 2

@@ -16,11 +16,11 @@ from pyraft_fast._commands.lua.engine import (
     host_of,
     read_sources,
 )
-from pyraft_fast._commands.state.rules import METERED_COMPARISONS
-from pyraft_fast._commands.words import Words
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.commands.lua.libraries import BIT, STRUCT, Random, answering
 from pyraft_fast._native._lua import LEVEL_7_NATIVE, LuaState
+from pyraft_fast._store.rules import METERED_COMPARISONS
+from pyraft_fast._store.words import Words
 
 SOURCES: Final = read_sources(__package__, "json", "level3", "level4", "msgpack", "sandbox")
 NATIVE_NAMES: Final = b"call set_protocol bounded is_over are_empty unpack search meter ballast"

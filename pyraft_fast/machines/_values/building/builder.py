@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 from pyraft_fast.machines._values import hooks, notices, record_classes
 from pyraft_fast.machines._values.codecs import Checked, Codec, RecordCodec
 from pyraft_fast.machines._values.constraints import Check
-from pyraft_fast.machines._values.foreign import Foreign, foreign_or_none
 from pyraft_fast.machines._values.hints import Resolved, Scope, resolve
 from pyraft_fast.machines._values.model_codecs import Model
+from pyraft_fast.machines._values.opaque import Foreign, foreign_or_none
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.rare_codecs import Backlink
 from pyraft_fast.machines._values.tagged import UNION, Tagged, respelled

@@ -27,9 +27,9 @@ from pyraft_fast.machines._values.codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._values.foreign import Foreign, foreign_or_none
 from pyraft_fast.machines._values.hints import UNIONS, Resolved, is_same_type
 from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.opaque import Foreign, foreign_or_none
 from pyraft_fast.machines._values.rare_codecs import (
     Backlink,
     CheckedDeque,

@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 
-from pyraft_fast._commands.state.copies import Unshared
 from pyraft_fast._native._msgpack import new_reader, new_writer
+from pyraft_fast._store.copies import Unshared
 from pyraft_fast.machines._values import plain
 from pyraft_fast.machines._values.conversions.words import WordConversions
 from pyraft_fast.machines._values.iterators import drained

@@ -16,8 +16,8 @@ from typing import Final
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec, RecordCodec
-from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.opaque import Foreign
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 from pyraft_fast.machines._values.traits.contents import TypeContents, has_own_tags
 

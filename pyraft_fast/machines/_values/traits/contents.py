@@ -8,7 +8,7 @@ from __future__ import annotations
 from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, RecordCodec, Scalar
-from pyraft_fast.machines._values.foreign import Foreign
+from pyraft_fast.machines._values.opaque import Foreign
 from pyraft_fast.machines._values.pseudo_scalar import PseudoScalar
 
 

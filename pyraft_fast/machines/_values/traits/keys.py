@@ -22,8 +22,8 @@ from msgspec import inspect as msgspec_types
 
 from pyraft_fast.machines._values.codecs import Codec, ItemsCodec, RecordCodec, Scalar
 from pyraft_fast.machines._values.codecs.maps import needs_null_escape
-from pyraft_fast.machines._values.foreign import Foreign
 from pyraft_fast.machines._values.members import Members
+from pyraft_fast.machines._values.opaque import Foreign
 from pyraft_fast.machines._values.plain import to_json
 from pyraft_fast.machines._values.traits.contents import TypeContents
 

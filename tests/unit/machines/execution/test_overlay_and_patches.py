@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast import Index, Machine, Table, write
-from pyraft_fast._commands.state.results import unpack_result
+from pyraft_fast._store.results import unpack_result
 from pyraft_fast.machines._execution.patches import apply_patch, make_patch
 from tests.support.samples import sample
 from tests.unit.machines.bench import Bench

@@ -18,7 +18,7 @@ from pydantic import BaseModel, Field, create_model
 
 from pyraft_fast import Index, Machine, Page, Table, read, write
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.shape import shape_of

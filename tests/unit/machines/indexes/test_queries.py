@@ -11,7 +11,7 @@ import numpy
 import pytest
 
 from pyraft_fast import Index
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import TryAgain
 from tests.unit.machines.bench import Bench, machine
 

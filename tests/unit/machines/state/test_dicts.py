@@ -16,8 +16,8 @@ import pytest
 from pydantic import BaseModel
 
 from pyraft_fast import Index, Table
-from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._native._borrow import Loop
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.rules import MachineRules
 from tests.unit.machines.bench import Bench, machine

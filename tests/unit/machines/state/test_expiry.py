@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Table
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from tests.unit.machines.bench import Bench, machine
 
 

@@ -12,7 +12,7 @@ import pytest
 from pydantic import HttpUrl, SecretStr, create_model
 from pydantic_core import core_schema
 
-from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._store.agreement import Agreement
 from pyraft_fast.machines._feed.frozen import FrozenItems
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.values.ways import answered, form_of, sent, stored

@@ -14,7 +14,7 @@ from msgspec import Struct, ValidationError
 from pydantic import BaseModel, ConfigDict, create_model
 
 from pyraft_fast import Index, Machine, Timers, write
-from pyraft_fast._commands.state.results import store_change
+from pyraft_fast._store.results import store_change
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._values.plain import encode

@@ -17,7 +17,7 @@ from pydantic import BaseModel, create_model
 from typing_extensions import TypeAliasType, TypedDict
 
 from pyraft_fast import Stored, converts
-from pyraft_fast._commands.state.rules import OWN_CODECS
+from pyraft_fast._store.rules import OWN_CODECS
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values import models
 from pyraft_fast.machines._values.plain import decode

@@ -13,7 +13,7 @@ import pytest
 
 from pyraft_fast import converts
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._reading import waiting_read
 from pyraft_fast.machines._state.views import END

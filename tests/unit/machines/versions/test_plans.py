@@ -9,7 +9,7 @@ from uuid import UUID, uuid4
 import pytest
 
 from pyraft_fast import Leases, converts, read, write
-from pyraft_fast._commands.state import ttl_pause
+from pyraft_fast._store import ttl_pause
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._versions.forked import ForkedJob
 from pyraft_fast.machines._versions.local import LocalHost

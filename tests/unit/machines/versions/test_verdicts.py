@@ -13,7 +13,7 @@ import pytest
 from pydantic import SecretStr
 
 from pyraft_fast import Machine, Stored, Timers, converts, read, write
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._store.agreement import LEVEL
 from pyraft_fast._tools.replay.forecast import machine_forecast
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.plain import encode

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.types import RedisSet
-from pyraft_fast._server.clients.watches import ClientWatches
+from pyraft_fast._server.clients.features.watches import ClientWatches
+from pyraft_fast._store.types import RedisSet
 from tests.support.samples import sample
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.comparable_clients import talkers

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.apply.applier import RUN_SECONDS, Applier
 from pyraft_fast._server.digests.running_digest import ALL, SAMPLED, RunningDigest
 from pyraft_fast._server.dispatch.command_stats import Stopwatch
+from pyraft_fast._store.store import Store
 
 pytestmark = pytest.mark.from_source
 

@@ -12,7 +12,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.comparer import (
     PAIRS_MAX,
@@ -36,6 +35,7 @@ from pyraft_fast._server.digests.running_digest import (
 )
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._storage.snapshot import Meta, read_meta, write_snapshot
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker

@@ -18,9 +18,6 @@ import pytest
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.data import strings
 from pyraft_fast._commands.lua.script_run import ScriptRun
-from pyraft_fast._commands.state.agreement import AGREE, LEVEL, Agreement
-from pyraft_fast._commands.state.script_cache import sha_of
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.comparer import DigestReport
@@ -28,6 +25,9 @@ from pyraft_fast._server.digests.running_digest import SAMPLED, Sum
 from pyraft_fast._server.process.shutdown import ShutdownSequence
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast._storage.outcomes import RECORD_BYTES
+from pyraft_fast._store.agreement import AGREE, LEVEL, Agreement
+from pyraft_fast._store.script_cache import sha_of
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
 from tests.unit.server.fake_peers import of_three, receive

@@ -131,8 +131,8 @@ def test_only_the_requester_changes_the_order_of_its_commands():
     }
     changers = {
         path.name
-        for path in (PACKAGE / "_server").glob("*/*.py")
-        if path.parent.name not in ("digests", "relay", "sharding", "tasks", "web", "zookeeper")
+        for path in (PACKAGE / "_server").glob("*/**/*.py")
+        if path.parent.name not in ("digests", "shared_node", "groups", "tasks", "web", "zookeeper")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Attribute) and node.attr in fields and type(node.ctx) is ast.Store
     }

@@ -1,6 +1,6 @@
 """What a refused or delayed command must leave intact, and what ends a connection or its wait."""
 
-from pyraft_fast._server.clients import startup_access, subscriptions
+from pyraft_fast._server.clients.features import startup_access, subscriptions
 from tests.unit.server.fake import eventually, running, service
 from tests.unit.server.removal import REFUSED, leave
 

@@ -12,9 +12,9 @@ from decimal import Decimal
 import pytest
 
 from pyraft_fast import RaftException, raft
-from pyraft_fast._commands.words import raw
 from pyraft_fast._native._keyspace import storable
 from pyraft_fast._native._resp import encode
+from pyraft_fast._store.words import raw
 from pyraft_fast._tools.bench import quota_node, workloads
 from pyraft_fast.errors import CommandError, TryAgain, WrongType
 from pyraft_fast.testing import Cluster, Differs

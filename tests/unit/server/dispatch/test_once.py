@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data import once
-from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._native import _entry
 from pyraft_fast._server.upgrades.apply_stall import check_known
 from pyraft_fast._server.upgrades.programs import CannotApply
+from pyraft_fast._store.agreement import HandlerVersion
 from tests.unit.server.fake import (
     Client,
     FakeLog,

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.reads import queue as reads
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after

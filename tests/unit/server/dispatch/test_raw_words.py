@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from pyraft_fast._commands.acl.renames import translate
-from pyraft_fast._commands.words import raw
 from pyraft_fast._native._raw_text import RawText, has_raw
+from pyraft_fast._store.words import raw
 from tests.support.long_words import BINARY
 from tests.unit.server.fake import running, service
 

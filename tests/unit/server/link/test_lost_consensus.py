@@ -14,7 +14,7 @@ import pytest
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._server.bounds import bounds
-from pyraft_fast._server.clients import calls
+from pyraft_fast._server.clients.program import calls
 from pyraft_fast._server.process import engine_calls
 from pyraft_fast._server.writes import flow
 from pyraft_fast.errors import ClusterDown, TryAgain

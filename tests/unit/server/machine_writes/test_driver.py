@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 from pyraft_fast._ipc.pipe import BatchToExecute
 from pyraft_fast._native._entry import Batch
-from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.program.calls import Call
 from pyraft_fast.future import Future
 from tests.support.spies import spy
 from tests.unit.server.fake import FakeLog, eventually, running, service

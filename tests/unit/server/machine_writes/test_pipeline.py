@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections import Counter
 
 from pyraft_fast._commands.envelope import NumberedWrite
-from pyraft_fast._commands.state.computed import ResultHeader
-from pyraft_fast._commands.state.results import answer_result, error_result, store_change
 from pyraft_fast._ipc.pipe import BatchToExecute
 from pyraft_fast._server.machine_writes.entry import OPEN, PendingEntry
 from pyraft_fast._server.machine_writes.pipeline import (
@@ -20,6 +18,8 @@ from pyraft_fast._server.machine_writes.pipeline import (
     MachineWritePipeline,
 )
 from pyraft_fast._server.writes.sessions import FRESH, Sessions
+from pyraft_fast._store.computed import ResultHeader
+from pyraft_fast._store.results import answer_result, error_result, store_change
 from pyraft_fast.errors import TryAgain
 
 CALL = (0, ["shop.add"])

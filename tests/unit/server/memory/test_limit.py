@@ -11,12 +11,12 @@ import pytest
 from pyraft_fast._base.limits import MIB
 from pyraft_fast._commands.data.eviction import Policy
 from pyraft_fast._commands.growth import no_growth
-from pyraft_fast._commands.state.footprint import Footprint
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.upgrades.agreement import Program, encode
+from pyraft_fast._store.footprint import Footprint
+from pyraft_fast._store.store import Store
 from pyraft_fast.errors import OutOfMemory
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.copies import copied
-from pyraft_fast._commands.types import Pairs, RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._store.copies import copied
+from pyraft_fast._store.types import Pairs, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status

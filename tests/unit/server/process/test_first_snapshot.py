@@ -6,13 +6,13 @@ import time
 from pathlib import Path
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast._commands.state.codes import EXPIRING_HASH, LIST, PLAIN, WATCH
-from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.process.restore import Backup, restore, write_first
-from pyraft_fast._storage.legacy import TTL_KEY
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._storage.pyraft_files import TTL_KEY
 from pyraft_fast._storage.snapshot import Item, Meta, read_items, read_meta, write_snapshot
+from pyraft_fast._store.agreement import LEVEL, Agreement
+from pyraft_fast._store.codes import EXPIRING_HASH, LIST, PLAIN, WATCH
+from pyraft_fast._store.store import Store
 from pyraft_fast.ready import Locks
 from tests.unit.machines.bench import Bench
 

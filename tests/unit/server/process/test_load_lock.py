@@ -6,9 +6,9 @@ from contextlib import contextmanager
 import pytest
 
 from pyraft_fast import Node
-from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from pyraft_fast._store.codes import PLAIN
 from pyraft_fast.errors import StartError
 
 

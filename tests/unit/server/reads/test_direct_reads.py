@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._server.clients import direct
+from pyraft_fast._server.clients.program import direct
 from pyraft_fast.errors import CommandError, HandlerError, TryAgain
 from pyraft_fast.future import CompletedFuture, Future
 from pyraft_fast.read_level import parse_level

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.noop import idle
-from pyraft_fast._commands.state.copies import copy_small
 from pyraft_fast._native._keyspace import ReadHandler
+from pyraft_fast._store.copies import copy_small
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from tests.unit.commands.fake_node import FakeNode

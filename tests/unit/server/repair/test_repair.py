@@ -9,11 +9,6 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state import repairs, rules
-from pyraft_fast._commands.state.agreement import AGREE, LEVEL, Agreement
-from pyraft_fast._commands.state.repairs import REPAIR, Declaration
-from pyraft_fast._commands.state.script_cache import sha_of
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.comparer import DigestReply, DigestReport, decode
 from pyraft_fast._server.digests.monitor import EXIT_DIVERGED
@@ -22,6 +17,11 @@ from pyraft_fast._server.digests.running_digest import Sum
 from pyraft_fast._server.repair import repair
 from pyraft_fast._server.upgrades import agreement
 from pyraft_fast._storage.snapshot import read_items
+from pyraft_fast._store import repairs, rules
+from pyraft_fast._store.agreement import AGREE, LEVEL, Agreement
+from pyraft_fast._store.repairs import REPAIR, Declaration
+from pyraft_fast._store.script_cache import sha_of
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
 from tests.unit.server.fake_peers import of_three, receive
 

@@ -1,10 +1,10 @@
 """What happens to a backup's deadlines in a cluster that is started from it."""
 
-from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.process.restore import import_snapshot
 from pyraft_fast._storage import names, snapshot
 from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._store.agreement import Agreement
 
 DAY_MS = 86_400_000
 

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
-from pyraft_fast._commands.state.codes import LIST, PLAIN
 from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.shard import turn
+from pyraft_fast._server.replica import turn
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot, write_snapshot
+from pyraft_fast._store.agreement import LEVEL_MIN, Agreement
+from pyraft_fast._store.codes import LIST, PLAIN
 from pyraft_fast.errors import Loading, Uncertain
 from tests.unit.server.fake import (
     INCARNATION,

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from pyraft_fast._base.thresholds import thresholds
-from pyraft_fast._commands.state import codes
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._server.apply import applier as apply
 from pyraft_fast._storage import snapshot
+from pyraft_fast._store import codes
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.errors import StorageError
 from tests.unit.server.fake import FakeNode, first_level_log, running, service
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._server.clients import rdb_export
+from pyraft_fast._server.clients.features import rdb_export
 from pyraft_fast._server.snapshots import snapshot
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import read_items, write_temporary

@@ -20,10 +20,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pyraft_fast import Machine, Table, read, write
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._ipc.call_mark import RunningCall, map_mark, read_mark
 from pyraft_fast._native._system import CallMark
 from pyraft_fast._server.time_limits import suspects, trials, watchdog, watches
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually, service
 

@@ -11,8 +11,8 @@ import threading
 import pytest
 
 from pyraft_fast import Machine, read, write
-from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.time_limits import watchdog
+from pyraft_fast._store.agreement import LEVEL_MIN
 from pyraft_fast.machines._machines import Machines
 from tests.unit.server.fake import FakeNode, eventually
 

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._commands.state.agreement import Agreement, HandlerVersion, read_agreement
 from pyraft_fast._server.upgrades.agreement import (
     Offers,
     Program,
@@ -17,6 +16,7 @@ from pyraft_fast._server.upgrades.agreement import (
     encode,
     next_agreement,
 )
+from pyraft_fast._store.agreement import Agreement, HandlerVersion, read_agreement
 from tests.support.samples import examples
 
 OLD, NEW = HandlerVersion(1, 7, False), HandlerVersion(1, 8, False)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import HandlerVersion
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import lacking
+from pyraft_fast._store.agreement import HandlerVersion
 from tests.sim.loop import HandLoop
 
 

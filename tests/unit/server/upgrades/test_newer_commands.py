@@ -11,7 +11,7 @@ import pytest
 import redis
 from redis.cache import CacheConfig
 
-from pyraft_fast._server.clients import transactions
+from pyraft_fast._server.clients.features import transactions
 from pyraft_fast.future import Future
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
 

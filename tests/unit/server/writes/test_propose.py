@@ -8,7 +8,6 @@ import msgpack
 import pytest
 
 from pyraft_fast._base import limits
-from pyraft_fast._commands.targets import SYSTEM_TARGET
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.requester import Requester
@@ -16,6 +15,7 @@ from pyraft_fast._server.dispatch.rounds import read_group
 from pyraft_fast._server.machine_writes.routing import BatchRouter
 from pyraft_fast._server.writes import propose
 from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._store.targets import SYSTEM_TARGET
 from tests.sim.loop import HandLoop
 
 SOONER = (1 - propose.LEADERLESS_SHARE) * propose.ANSWER_SECONDS  # the timeout without a leader

@@ -1,0 +1,90 @@
+cimport cython
+
+from pyraft_fast._commands.gate cimport Caller
+from pyraft_fast._native._queues cimport Numbers, Queue
+from pyraft_fast._native._resp cimport drain, encode_into
+from pyraft_fast._native._system cimport send_some
+from pyraft_fast._server.bounds cimport Bounds
+from pyraft_fast._server.clients.client_state cimport ClientInfo, InputBuffer
+from pyraft_fast._server.clients.connections.connection_state cimport ConnectionState
+from pyraft_fast._server.clients.front cimport Front
+from pyraft_fast._server.clients.connections.reply_budget cimport ReplyBudget
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.dispatch.requester cimport Requester
+from pyraft_fast._server.reads.reader cimport Reader
+from pyraft_fast._server.writes.propose cimport Proposer
+from pyraft_fast.protocol._answers cimport PackedAnswer, RawReply
+
+cdef Bounds bounds
+cdef Py_ssize_t SMALL_OUTPUT_BYTES
+cdef object GATE, NOTHING
+
+cdef bint _is_plain(value) noexcept
+
+
+cdef class Connection(Requester):
+    cdef object __weakref__
+    cdef public Front front
+    cdef readonly object permissions, watching
+    cdef public long long id
+    cdef readonly ClientInfo info
+    cdef readonly ConnectionState state
+    cdef readonly InputBuffer input
+    cdef readonly ReplyBudget budget
+    cdef public Caller caller
+    cdef public object dispatch_table
+    cdef public long long target
+    cdef public dict known
+    cdef public object transaction
+    cdef public object last_command
+    cdef public int proto
+    cdef public int mute
+    cdef public bint wants_details, is_packed
+    cdef readonly Queue late
+    cdef Numbers _late_dues
+    cdef public Py_ssize_t late_at
+    cdef public Py_ssize_t answered
+    cdef public Py_ssize_t unconfirmed
+    cdef public object transport
+    cdef public object socket
+    cdef readonly bint is_reading
+    cdef object _dispatch
+    cdef int _fd
+    cdef bint _may_be_queued
+
+    cdef count_input(self, Py_ssize_t size)
+    cdef run_reads(self)
+    @cython.locals(wants_input=bint)
+    cdef _update_reading(self)
+    @cython.locals(is_special=bint)
+    cpdef deliver(self, value, source)
+    cpdef proceed(self)
+    cpdef receive(self, message)
+    cdef push(self, bytearray messages)
+    cdef _schedule_push(self, Py_ssize_t unread)
+    cdef flush_soon(self)
+    @cython.locals(state=ConnectionState)
+    cpdef flush(self)
+    cdef flush_with_next_answer(self)
+    @cython.locals(sent=Py_ssize_t)
+    cdef bint _send_at_once(self, transport) except -1
+    @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t, front=Front, state=ConnectionState)
+    cdef bint _send(self, transport) except -1
+    @cython.locals(due=Py_ssize_t)
+    cpdef reply(self, value, source=*)
+    @cython.locals(count=Py_ssize_t, _=Py_ssize_t)
+    cdef emit_late(self)
+    cpdef emit(self, value, source=*)
+    cdef bint _control(self, dict value, source) except -1
+
+
+cdef class Fanout(Requester):
+    cdef public Front front
+    cdef public object applier
+    cdef public dict listeners
+
+    @cython.locals(listener=Connection)
+    cpdef broadcast(self, dict listeners, message)
+    @cython.locals(listeners=dict, pushed=bytearray, listener=Connection)
+    cpdef flush(self)
+    cpdef proceed(self)

@@ -1,0 +1,205 @@
+"""SYNC and REPLCONF: enough of a replica's handshake for `redis-cli --rdb`.
+
+A forked child encodes the data into a pipe, and the loop sends the bytes as fast as the client
+reads them. The length is not known in advance, so the file is framed as in Redis' diskless
+replication: `$EOF:<marker>`, the file, and the marker again. If the child fails, the marker is
+missing and the client reports an error. No stream of writes follows, so replicas are turned away.
+
+The protocol has no place for a warning, so the node logs which keys Redis cannot hold.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import secrets
+import threading
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import BinaryIO, Final, cast
+
+from pyraft_fast._base.limits import BACKUPS_MAX, KIB
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.data.dump import rdb_entries
+from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
+from pyraft_fast._output.loggers import get_logger
+from pyraft_fast._rdb.files import Entry, RdbLibrary, write_file
+from pyraft_fast._runtime.fork import detach
+from pyraft_fast._runtime.forked_child import ForkedChild, open_pipe
+from pyraft_fast._server.clients.connections.connection import Connection, connections_of
+from pyraft_fast._server.clients.connections.parked import ParkedReply
+from pyraft_fast._server.clients.program.calls import Call
+from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
+from pyraft_fast._server.snapshots.stall_watch import StallWatch
+from pyraft_fast._store.store import Store
+from pyraft_fast._store.words import Reply, Words, option
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.protocol._answers import RawReply
+from pyraft_fast.protocol.replies import NO_REPLY, Status
+
+logger = get_logger(__name__)
+
+COMMANDS: Final = Commands("server")
+PIECE_BYTES: Final = 64 * KIB
+WARNING_BYTES_MAX: Final = 16 * KIB
+KEYS_SHOWN: Final = 10
+POLL_SECONDS: Final = 0.01  # while the client is not reading
+# A child without progress for this long is taken to hang. That must be longer than IDLE_SECONDS,
+# for which a client may stop reading, because the child makes no progress then either.
+STALL_SECONDS: Final = IDLE_SECONDS + 10
+
+
+@COMMANDS.connection(
+    "REPLCONF [option value ...]", "3.0.0", "Prepares a connection for SYNC.", acl=ADMIN
+)
+def replconf(connection: Connection, words: Words) -> Reply:
+    if all(option(word) in ("CAPA", "RDB-ONLY") for word in words[1::2]):
+        return Status("OK")
+    # Other options come from a real replica. We close its connection, because it would ignore a
+    # mere error, and then fetch all data over and over.
+    return {"quit_after_send": CommandError("replication is not supported, only redis-cli --rdb")}
+
+
+@COMMANDS.connection(
+    "SYNC",
+    "1.0.0",
+    "Sends the keys as an RDB file, and closes the connection.",
+    acl=ADMIN,
+    has_any_key=True,
+    group_refusal=not_in_groups,
+)
+def sync(connection: Connection, words: Words) -> Export:
+    clients = connections_of(connection.front).values()
+    if sum(isinstance(client.state.parked, Export) for client in clients) >= BACKUPS_MAX:
+        raise TryAgain(f"this node is already sending {BACKUPS_MAX} RDB files")
+    return Export(connection)
+
+
+class Export(ParkedReply):
+    """One transfer. It starts after a linearizable read, so it has every acknowledged write."""
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__(("sync",))
+        self.otherwise = NO_REPLY
+        self._connection = connection
+        self._loop = connection.front.loop
+        self._child: ForkedChild[BinaryIO] | None = None
+        self._watch: StallWatch | None = None
+        self._warning = mmap.mmap(-1, WARNING_BYTES_MAX)  # the child writes it, as one line
+
+        # Only the wait for current data matters here, not the answer of the read.
+        read = Call(["raft.clock"], 0, Future())
+        read.read_mode = connection.front.read_queue.strict  # linearizable
+        read.future.add_serving_callback(lambda done: self._loop.call_soon(self._start, done.value))
+        connection.front.calls.submit(read)
+        connection.front.flush_soon()
+
+    def _start(self, read: object) -> None:
+        """Fork the child that writes the file, unless the read failed or the client has left."""
+        front = self._connection.front
+        error = read if isinstance(read, RaftException) else front.gate.unavailable()
+        if error is not None or self.done():
+            self.set(error)
+            return
+
+        settings = cast(AdminHost, front.host).settings
+        write = partial(_write, front.host.store, settings.export_format, self._warning)
+        try:
+            with front.host.data_lock:
+                self._child = ForkedChild(write, open_pipe(PIECE_BYTES))
+        except OSError as failure:
+            self.leave(TryAgain(f"cannot start the transfer: {failure.strerror}"))
+        else:
+            pipe = self._child.channel.fileno()
+            self._loop.add_reader(pipe, self._forward, pipe)
+            self._watch = StallWatch(self._loop, self._child.pid, STALL_SECONDS, self._give_up)
+
+    def _give_up(self) -> None:
+        logger.warning("an RDB transfer was ended because its process hung; request it again")
+        self.leave(NO_REPLY)
+
+    def _forward(self, pipe: int) -> None:
+        """Send the next piece. If the client is behind, stop reading, which stalls the child."""
+        if self._watch is not None:
+            self._watch.note_progress()
+        piece = os.read(pipe, PIECE_BYTES)
+        self._connection.emit(RawReply(piece))
+        if not piece:
+            self.leave(NO_REPLY)
+        elif self._connection.crowded() and not self.done():
+            self._loop.remove_reader(pipe)
+            self._resume(pipe, self._loop.time() + IDLE_SECONDS)
+
+    def _resume(self, pipe: int, deadline: float) -> None:
+        """Poll until the client has read enough to go on, or disconnect it at `deadline`."""
+        if self.done():
+            return
+        if not self._connection.state.is_behind:
+            self._loop.add_reader(pipe, self._forward, pipe)
+        elif self._loop.time() < deadline:
+            self._loop.call_later(POLL_SECONDS, self._resume, pipe, deadline)
+        else:
+            self._connection.cut()
+
+    def leave(self, answer: object) -> None:
+        """End the transfer, whether or not it is complete, and close the connection."""
+        # Once the file has begun, the client would take any reply for a part of it. `set` returns
+        # False if the transfer has ended before.
+        if not self.set(answer if self._child is None else NO_REPLY):
+            return
+
+        if self._watch is not None:
+            self._watch.cancel()
+        if self._child is not None:
+            self._loop.remove_reader(self._child.channel.fileno())
+            # Closing waits for the child to exit. For a large process, that would block the loop.
+            threading.Thread(target=self._child.close, daemon=True).start()
+
+        if warning := self._warning.readline().rstrip(b"\0\n"):
+            logger.warning("%s", warning.decode(errors="replace"))
+        self._warning.close()
+        self._connection.close()
+
+
+def _supported(entries: Iterable[Entry], warning: mmap.mmap) -> Iterator[Entry]:
+    """Yield the entries that Redis can hold. Describe the others' `trouble` in `warning`."""
+    count = 0
+    examples = []
+    for entry in entries:
+        if isinstance(entry, RdbLibrary) or not entry.trouble:
+            yield entry
+            continue
+        count += 1
+        if count <= KEYS_SHOWN:
+            examples.append(f"{entry.name!r:.128} in database {entry.database} ({entry.trouble})")
+    if count:
+        rest = f" and {count - KEYS_SHOWN} more" if count > KEYS_SHOWN else ""
+        warning.write(
+            f"an RDB export lacks the keys that Redis cannot hold: {', '.join(examples)}{rest}. "
+            "`pyraft-fast backup` saves all keys\n".encode()
+        )
+
+
+def _write(store: Store, form: str, warning: mmap.mmap, file: BinaryIO) -> int:
+    """In the child: write the framed file to the pipe, and return the exit status.
+
+    If the node dies, the next write fails, which ends the child too.
+    """
+    detach(file.fileno())  # close all other inherited files
+    marker = secrets.token_hex(20).encode()  # Redis expects 40 characters
+    entries = rdb_entries(
+        store.dump_items(),
+        store.shift_ms,  # converts deadlines from the log's clock to the wall clock
+        # A program's key 7 is exported as "7", unless this finds that name taken.
+        lambda number, key: key in store.databases.enter(number).data,
+    )
+    supported = _supported(entries, warning)
+
+    file.write(b"$EOF:%s\r\n" % marker)
+    # Redis and Valkey read the same format, unless some hash fields have a time to live.
+    must_choose = any(database.fields.deadlines_ms() for database in store.databases.selectable())
+    file.writelines(write_file(supported, must_choose and form == "valkey"))
+    file.write(marker)
+    file.flush()
+    return 0

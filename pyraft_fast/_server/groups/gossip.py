@@ -1,0 +1,117 @@
+"""Keeps a node's map fresh. Every node asks every other group for a report a few times a second."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import lru_cache
+from typing import Final
+
+from pyraft_fast._base.cluster_ids import replaced_clusters
+from pyraft_fast._base.limits import MEMBERS_MAX
+from pyraft_fast._commands.admin.cluster import node_id
+from pyraft_fast._commands.admin.info import is_down
+from pyraft_fast._server.groups.links import Links, Unlisted
+from pyraft_fast._server.groups.local_node import Replica
+from pyraft_fast._server.groups.state import FIRST, GroupMember, Listing
+from pyraft_fast._server.groups.topology import REPLACED_ADVICE, Report
+from pyraft_fast._store.script_limits import base_steps
+from pyraft_fast.errors import ClusterDown, RaftException
+
+STOPPING_ADVICE: Final = (
+    "Under --groups, restart the hosts one at a time with a lower number, because stopping a "
+    "node stops all on its host. Otherwise stop its nodes. Then delete its files"
+)
+POLL_SECONDS: Final = 0.3
+HURRIED_SECONDS: Final = 0.1  # while a group elects a leader
+ANSWER_SECONDS: Final = 0.5
+DOWN_SECONDS: Final = 3.0  # without a report, before a group is shown as failed
+
+
+@lru_cache(MEMBERS_MAX)
+def member_id(token: str, nid: str) -> str:
+    """The id that clients see. Node 1 of one group must not look like node 1 of another."""
+    return node_id(f"{token}/{nid}")
+
+
+def listing_of(replica: Replica, token: str) -> Listing:
+    """This node's group, as the directory should list it."""
+    addresses = {member["nid"]: member["addr"] for member in replica.members()}
+    if replica.settings.nid in addresses:  # the log learns of a new address only after the start
+        addresses[replica.settings.nid] = replica.settings.addr
+    return Listing(token, [GroupMember(member_id(token, nid), at) for nid, at in addresses.items()])
+
+
+class Gossip:
+    """Exchanges reports with the other groups. Loop thread only."""
+
+    def __init__(self, replica: Replica, links: Links) -> None:
+        self._replica, self._links = replica, links
+        self._topology = replica.router.topology
+        specs = replica.host.worker_map[0].table.specs()
+        self._commands = [spec.name for spec in specs if spec.machine]
+
+    def report(self) -> Report:
+        """Describe this node's group, and update the map with that."""
+        replica, state = self._replica, self._replica.router.joined
+        nid, token = replica.settings.nid, state.token
+        first = member_id(token, replica.leader or nid)
+        members = sorted(listing_of(replica, token).members, key=lambda one: one.id != first)
+        down = [
+            member_id(token, member["nid"])
+            for member in replica.members()
+            if member["nid"] != replica.leader
+            and (is_down({"nid": nid}, member) or not member.get("ready", True))
+        ]
+
+        claims, version = self._topology.claims, state.directory.version
+        report = Report(members, replica.is_current, down, claims, version, self._commands)
+        report.script_steps = base_steps(replica.router.store.databases)
+        report.voters = [member_id(token, voter) for voter in replica.voters()]
+        membership = replica.host.engine.status.members
+        report.raft_cluster = membership.cluster
+        report.replaced = replaced_clusters(membership.ancestors, membership.cluster)
+        self._receive(state.number, report)
+        return report
+
+    def _receive(self, group: int, report: Report) -> None:
+        is_awaited = group in self._topology.awaited
+        self._topology.receive(group, report)
+        if is_awaited:
+            self._replica.loop.call_soon(self._replica.resume_clients)
+
+    async def poll(self, group: int) -> None:
+        """Ask a group for a report, and update the map with it. Raises RaftException."""
+        report = await self._links.call(group, "report", kind=Report, seconds=ANSWER_SECONDS)
+        if self._topology.is_replaced(group, report.raft_cluster):
+            raise ClusterDown(
+                f"group {group}: nodes that `recover` has replaced run again; {REPLACED_ADVICE}"
+            )
+        self._receive(group, report)
+
+    async def follow(self, group: int) -> None:
+        """Poll a group for as long as it is in the directory."""
+        replica, topology = self._replica, self._topology
+        received_at = replica.loop.time()
+        while group in topology.reports and not replica.is_stopped:
+            pause = POLL_SECONDS
+            try:
+                await self.poll(group)
+            except RaftException as error:
+                is_unlisted = isinstance(error, Unlisted)
+                if replica.loop.time() - received_at < DOWN_SECONDS:
+                    pause = HURRIED_SECONDS
+                elif group not in topology.lost and group in topology.reports:
+                    topology.lost.add(group)
+                    topology.reports[group].is_serving = False
+                    if not is_unlisted:
+                        replica.host.log_warn(f"lost contact with {error}")
+
+                is_refused = group == FIRST and group in topology.lost and is_unlisted
+                if is_refused and not topology.is_removed:
+                    topology.is_removed = True
+                    replica.host.log_warn(
+                        f"this group has been removed from the cluster. {STOPPING_ADVICE}"
+                    )
+            else:
+                received_at = replica.loop.time()
+            await asyncio.sleep(pause)

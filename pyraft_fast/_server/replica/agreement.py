@@ -1,0 +1,69 @@
+"""The subsystem that knows what commands mean, and which of them this program can run."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from pyraft_fast._commands.spec import Commands
+from pyraft_fast._ipc.pipe import Ready
+from pyraft_fast._legacy.server.versions import ReplayingVersions
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.replica.subsystem import Context, RoleChange, Subsystem
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.upgrades.owner import VersionOwner
+from pyraft_fast._server.upgrades.programs import CannotApply
+from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._store.words import Words
+
+
+class AgreementOwner(VersionOwner, Protocol):
+    def stall_ended(self) -> None:
+        """The program can now run the entry at which the node has stalled."""
+
+    def find_data(self, error: CannotApply) -> None:
+        """Take the next step towards getting a snapshot that covers that entry."""
+
+    def answer_machine_write(self, node: object, words: Words) -> object:
+        """The handler of all logged writes of machines, which returns the logged answer."""
+
+
+class AgreementSubsystem(Subsystem):
+    def __init__(
+        self, context: Context, connection_commands: Commands, owner: AgreementOwner
+    ) -> None:
+        host, loop, state = context.host, context.loop, context.state
+        self.versions: Versions = ReplayingVersions(
+            host, loop, context.settings, context.system, state, owner
+        )
+        self.stall = ApplyStall(loop, state, self.versions, owner.stall_ended, owner.find_data)
+        self.dispatch_table = DispatchTable(
+            host, self.versions, connection_commands, owner.answer_machine_write
+        )
+
+    def begin(self) -> None:
+        self.versions.refresh()
+
+    def consensus_ready(self, ready: Ready) -> None:
+        if ready.cluster:  # the cluster's id, or 0 before the node has joined
+            self.versions.chooser.begin(ready.cluster)
+
+    def role_changed(self, change: RoleChange) -> None:
+        self.versions.lead(change.leads, change.is_young)
+
+    def members_changed(self, members: Members) -> None:
+        self.versions.announcer.members(members)
+
+    def snapshot_loaded(self) -> None:
+        self.stall.end()
+
+    def second_passed(self, peers: list[dict[str, Any]]) -> None:
+        self.versions.tick()
+
+    def reset_stats(self) -> None:
+        self.dispatch_table.reset_stats()
+        self.dispatch_table.failures.clear()
+
+    def stop(self) -> None:
+        self.stall.end()
+        self.versions.lead(False, False)

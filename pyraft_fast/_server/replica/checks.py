@@ -1,0 +1,70 @@
+"""The subsystem that notices when this node's results differ from others', or from a first run."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from pyraft_fast._ipc.pipe import Ready
+from pyraft_fast._server.digests.monitor import DivergenceMonitor
+from pyraft_fast._server.digests.outcomes import OutcomeLog
+from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.replica.agreement import AgreementSubsystem
+from pyraft_fast._server.replica.subsystem import Context, Subsystem
+
+
+class CheckOwner(Protocol):
+    def data_differ(self) -> None:
+        """Some node has other data than this one."""
+
+    def data_are_wrong(self) -> None:
+        """Our data are the wrong ones, so no answer that is under way may leave."""
+
+    def update_loading(self) -> None:
+        """Decide again whether clients are held."""
+
+
+class CheckSubsystem(Subsystem):
+    def __init__(self, context: Context, agreement: AgreementSubsystem, owner: CheckOwner) -> None:
+        host, loop, settings, system = context.host, context.loop, context.settings, context.system
+        self.monitor = DivergenceMonitor(
+            host,
+            loop,
+            settings,
+            system.disk,
+            context.link,
+            context.state,
+            context.sweep_soon,
+            on_wrong=owner.data_are_wrong,
+            on_hold_changed=owner.update_loading,
+            on_difference=owner.data_differ,
+        )
+        self.outcomes = OutcomeLog(
+            host,
+            loop,
+            settings,
+            agreement.versions,
+            agreement.stall,
+            system.disk,
+            system.module_checksums,
+            system.wall_ms,
+        )
+
+    @property
+    def is_on(self) -> bool:
+        return bool(self.monitor.running_digest.every)
+
+    def consensus_ready(self, ready: Ready) -> None:
+        if self.is_on:
+            self.outcomes.open(ready.incarnation, ready.snapshot_index)
+
+    def members_changed(self, members: Members) -> None:
+        self.monitor.members(members)
+
+    def snapshot_loaded(self) -> None:
+        self.monitor.forget()  # its comparisons were about the old data
+
+    def second_passed(self, peers: list[dict[str, Any]]) -> None:
+        self.monitor.tick()
+
+    def stop(self) -> None:
+        self.outcomes.close()

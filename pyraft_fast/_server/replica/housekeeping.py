@@ -1,0 +1,67 @@
+"""Looks after the data in the background: long jobs, packing, and full checks."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.digests.check_scheduler import CheckScheduler
+from pyraft_fast._server.replica.agreement import AgreementSubsystem
+from pyraft_fast._server.replica.checks import CheckSubsystem
+from pyraft_fast._server.replica.cluster import ClusterSubsystem
+from pyraft_fast._server.replica.paths import PathSubsystem
+from pyraft_fast._server.replica.subsystem import Context
+
+JOB_PAUSE_SECONDS: Final = 0.005  # between a job's steps, and about as long as one takes
+
+
+class Housekeeping:
+    """Loop thread only."""
+
+    def __init__(
+        self,
+        context: Context,
+        agreement: AgreementSubsystem,
+        checks: CheckSubsystem,
+        paths: PathSubsystem,
+        cluster: ClusterSubsystem,
+    ) -> None:
+        self._host = context.host
+        self._loop = context.loop
+        self._state = context.state
+        self._monitor = checks.monitor
+        self._paths = paths
+        self._cluster = cluster
+        self._jobs_soon = DeferredCall(context.loop, self._run_jobs, JOB_PAUSE_SECONDS)
+        self._checks = CheckScheduler(context.host.store, agreement.versions.negotiator.propose)
+
+    def begin(self) -> None:
+        # A background job is long work that is done in steps. Handlers on the program's additional
+        # ports may start one from their own threads, so waking must be thread-safe.
+        jobs = self._host.store.background_jobs
+        jobs.wake = partial(self._loop.call_soon_threadsafe, self._jobs_soon)
+
+    def second_passed(self) -> None:
+        # This converts values to a compact form, so the program's threads must not read meanwhile.
+        with self._paths.read_queue.lock:
+            self._host.store.databases.second_passed()
+        self._schedule_checks()
+
+    def _schedule_checks(self) -> None:
+        """Let the nodes compare large values in full from time to time, while all is well.
+
+        A handler's own digest covers only a few items of such a value. The full checks go through
+        the log, so that all nodes hash the same state.
+        """
+        cluster = self._cluster
+        is_current = self._state.is_whole() and cluster.availability.is_current
+        is_serving = is_current and self._paths.proposer.serving and not self._monitor.is_undecided
+        is_leader = cluster.roles.current.role == "leader"
+        self._checks.second_passed(is_serving, is_leader, cluster.clocks.now_ms())
+
+    def _run_jobs(self) -> None:
+        """Do one step of the background jobs, such as building an index, and plan the next."""
+        with self._host.data_lock:
+            if self._host.store.background_jobs.do_some():
+                self._jobs_soon()

@@ -1,0 +1,145 @@
+"""The subsystem that makes the data from the log and snapshots, and snapshots from the data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Protocol, cast
+
+from pyraft_fast._commands.admin import shared_settings
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._ipc.pipe import Ready
+from pyraft_fast._native._entry import Header
+from pyraft_fast._output.development import is_under_dev
+from pyraft_fast._server.apply.applier import PIGGYBACKED, Applier
+from pyraft_fast._server.consensus import Consensus
+from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.machine_writes.apply import ResultApplier
+from pyraft_fast._server.replica.agreement import AgreementSubsystem
+from pyraft_fast._server.replica.checks import CheckSubsystem
+from pyraft_fast._server.replica.paths import PathSubsystem
+from pyraft_fast._server.replica.subsystem import Context, Subsystem
+from pyraft_fast._server.snapshots.loader import SnapshotLoader
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
+from pyraft_fast._store.computed import ResultHeader
+
+
+class LogOwner(Protocol):
+    def members_applied(self) -> None:
+        """The applier has a new membership."""
+
+    def entry_skipped(self, head: Header, header: ResultHeader | None) -> None:
+        """An entry had no effect, as when its results were stale."""
+
+    def snapshot_taken(self, index: int) -> None:
+        """A snapshot of this entry is on disk."""
+
+    def load_began(self, path: str) -> None:
+        """The snapshot at `path` is about to replace the data."""
+
+    def load_ended(self, consensus: Consensus | None) -> None:
+        """The snapshot that `consensus` has offered is loaded."""
+
+
+class LogSubsystem(Subsystem):
+    def __init__(
+        self,
+        context: Context,
+        agreement: AgreementSubsystem,
+        checks: CheckSubsystem,
+        paths: PathSubsystem,
+        make_snapshot_writer: Callable[..., SnapshotWriter],
+        owner: LogOwner,
+    ) -> None:
+        host, loop, state, system = context.host, context.loop, context.state, context.system
+        versions = agreement.versions
+        self._host = host
+        self._settings = context.settings
+        self._state = state
+        self._checks = checks
+
+        results = ResultApplier(
+            host.store,
+            versions.executor,
+            paths.sessions,
+            paths.pipeline.errors_of,
+            owner.entry_skipped,
+        )
+        self.applier = Applier(
+            host,
+            agreement.dispatch_table,
+            paths.proposer,
+            paths.read_queue,
+            context.senders_to_flush,
+            membership_changed=owner.members_applied,
+            running_digest=checks.monitor.running_digest,
+            foreign=versions.chooser.foreign,
+            has_others=lambda: versions.announcer.has_others,
+            system=system,
+            results=results,
+        )
+
+        self.saving = SnapshotScheduler(
+            loop,
+            context.settings,
+            host.store,
+            agreement.dispatch_table,
+            self.applier,
+            context.link,
+            state,
+            system,
+            make_snapshot_writer,
+            on_taken=owner.snapshot_taken,
+        )
+        self.loader = SnapshotLoader(
+            loop, self.applier, state, system, owner.load_began, owner.load_ended
+        )
+
+    def replay_with(self, applier: Applier) -> None:
+        """Let commands find the applier of a tool that feeds the log to a node without a loop."""
+        self.applier = applier
+
+    def runs_replicated(self) -> bool:
+        """Whether a replicated command is running, rather than a read on this node alone."""
+        return self.applier.applying and not self.applier.position & PIGGYBACKED
+
+    def clear(self) -> None:
+        """Drop all data, because only the log and snapshots define them."""
+        with self._host.data_lock:
+            self._host.store.clear()
+            self._replaced()
+
+    def _replaced(self) -> None:
+        """Tell the observers of changes that all data are new, and reread the ACL users."""
+        self._host.store.changes.on_replaced()
+        self._host.store.databases.users.refresh()
+
+    def consensus_ready(self, ready: Ready) -> None:
+        self.applier.identify(ready.incarnation)
+        if self._checks.is_on:
+            self.applier.check_with(self._checks.outcomes)
+        self.saving.known(ready.snapshot_index)
+
+    def members_changed(self, members: Members) -> None:
+        self._host.store.channels.set_only_member(len(members.members) == 1)
+
+    def snapshot_loaded(self) -> None:
+        self._replaced()
+        shared_settings.adopt(cast(AdminHost, self._host))  # the settings that the snapshot holds
+        self.saving.loaded()
+
+    def second_passed(self, peers: list[dict[str, Any]]) -> None:
+        if self._state.is_whole():
+            self._checks.outcomes.tick(self.applier.index, self.applier.term)
+        self.saving.check_soon()  # the settings may have changed
+        if is_under_dev() and self.saving.replay_needs_program:
+            # Under `pyraft-fast dev`, a node is often killed and restarted with edited handlers. A
+            # recent snapshot leaves few old commands for the new code to replay.
+            self.saving.write_if_cheap()
+
+    def settings_changed(self) -> None:
+        self._host.store.changes.choose_events(self._settings.notify_events)
+        self.saving.check_soon()
+
+    def stop(self) -> None:
+        self.saving.stop()

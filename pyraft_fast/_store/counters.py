@@ -1,0 +1,117 @@
+"""Moves the counters of the built-in machines forward when a backup is restored.
+
+Other systems remember lock tokens, configuration versions and job ids. If the backup has token 7
+and the cluster went on to issue 9, a storage server would reject the restored cluster's token 8.
+The backup cannot tell how far a counter got, so each one continues from the time of the restore in
+microseconds. No counter advances faster than that clock, so this also works when the same backup
+is restored twice. The numbers stay below 2**53 until the year 2255.
+
+`restore` runs without the user's program, so we edit the items as `machines._state.tables` stores
+them. `kinds` says which machines these are.
+
+An item that is a record, such as a lock's holder, is a msgpack map of its fields. `floor` is the
+number from which a counter is to continue.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from pyraft_fast._store.codes import PLAIN
+from pyraft_fast._store.kinds import SPARE
+
+Item = tuple[Any, int, Any, int | None]  # key, type code, value, deadline
+State = defaultdict[str, dict[str, Item]]  # a machine's items by dict name; "" has the other fields
+
+
+def _set(items: dict[str, Item], key: object, value: object) -> None:
+    items[str(key)] = (str(key), PLAIN, value, None)
+
+
+def _get(state: State, field: str) -> Any:
+    """The value of one of the machine's single fields, or 0 if it was never stored."""
+    return state[""][field][2] if field in state[""] else 0
+
+
+def _renumber(state: State, table: str, field: str, last: int) -> dict[int, str]:
+    """Set `field` in the records of a table to `last + 1`, `last + 2` and so on.
+
+    Returns the records' keys by their new numbers.
+    """
+    keys = dict(enumerate(state[table], last + 1))
+
+    # During a migration, a second store has another version of each record, which must match.
+    for items in (state[table], state[table + SPARE]):
+        for number, key in keys.items():
+            if key in items:
+                _, code, stored, deadline = items[key]
+                record = msgspec.msgpack.decode(stored, type=dict[str, msgspec.Raw])
+                items[key] = (key, code, msgspec.msgpack.encode(record | {field: number}), deadline)
+    return keys
+
+
+def _advance_locks(state: State, floor: int) -> int:
+    """Give the held locks tokens above `floor`, and return the highest.
+
+    They need new ones because `Locks.take` returns a lock's token again to its holder.
+    """
+    return floor + len(_renumber(state, "holders", "token", floor))
+
+
+def _advance_config(state: State, floor: int) -> int:
+    """Give each value a version above `floor`, so that watchers receive it. Returns the highest."""
+    names = _renumber(state, "entries", "version", floor)
+    # `names` maps each value's latest version to its name, so it must follow the new numbers.
+    state["names"].clear()
+    for version, name in names.items():
+        _set(state["names"], version, name)
+    return floor + len(names)
+
+
+def _advance_queue(state: State, floor: int) -> int:
+    """Make new job ids start above `floor`, and return it. Waiting jobs keep their ids.
+
+    A queue assumes that every id between its fields `begun` and `last` is a waiting job. So `begun`
+    must jump along with `last`, and the jobs that it passes go into `again`, the table of waiting
+    jobs with lower ids.
+    """
+    for job in sorted(map(int, state["jobs"])):
+        if job > _get(state, "begun"):
+            _set(state["again"], job, True)
+    _set(state[""], "begun", floor)
+    return floor
+
+
+class Counter(NamedTuple):
+    """The counter of a built-in machine."""
+
+    field: str
+    numbers: str  # what it issues, for messages
+    advance: Callable[[State, int], int]  # adjusts the state, and returns the new counter
+
+
+COUNTERS: Final = {
+    "Locks": Counter("last_token", "tokens", _advance_locks),
+    "Config": Counter("version", "versions", _advance_config),
+    "Queue": Counter("last", "job ids", _advance_queue),
+    # Unlike `Locks.take`, its `claim` always issues a new token, so the held one can stay.
+    "TaskLock": Counter("newest", "tokens", lambda state, floor: floor),
+}
+
+
+def advanced(state: State, counter: Counter, floor: int) -> State | None:
+    """Return a copy of `state` with the counter at `floor` or above.
+
+    Returns None if the items are not as we expect, because a subclass has changed their types.
+    """
+    changed: State = defaultdict(dict, {part: dict(items) for part, items in state.items()})
+    try:
+        value = counter.advance(changed, max(floor, _get(state, counter.field)))
+    except (msgspec.DecodeError, TypeError, ValueError):
+        return None
+    _set(changed[""], counter.field, value)
+    return changed

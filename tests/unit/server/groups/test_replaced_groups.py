@@ -1,0 +1,53 @@
+"""Lost hosts that come back after `recover` get into neither the directory nor the map."""
+
+import asyncio
+from unittest.mock import AsyncMock, MagicMock, Mock
+
+import pytest
+
+from pyraft_fast._server.groups.codec import decode, encode
+from pyraft_fast._server.groups.gossip import Gossip
+from pyraft_fast._server.groups.requests import GroupRequest
+from pyraft_fast._server.groups.state import Directory, GroupMember, Listing, State
+from pyraft_fast._server.groups.topology import ListingUpdate, Report, Topology
+from pyraft_fast.errors import ClusterDown, CommandError
+
+LOST, SURVIVOR = [GroupMember("1", "127.0.0.1:5012")], [GroupMember("3", "127.0.0.1:5032")]
+OLD, RECOVERED = Report(LOST, raft_cluster=7), Report(SURVIVOR, raft_cluster=8, replaced=[7])
+UPDATE = ListingUpdate("token", LOST, raft_cluster=7)
+
+
+def started(*reports: Report | Exception) -> tuple[MagicMock, Gossip]:
+    """A node of group 0 whose polls of group 1 will get these reports."""
+    replica = MagicMock(log=AsyncMock())
+    replica.router.topology = Topology()
+    replica.router.topology.follow(State(0, "first", Directory(1, {1: Listing("token", SURVIVOR)})))
+    return replica, Gossip(replica, Mock(call=AsyncMock(side_effect=reports)))
+
+
+def test_the_old_members_are_listed_only_after_a_restart() -> None:
+    replica, gossip = started(RECOVERED)
+    request = GroupRequest(replica, Mock(), gossip, "token")
+    with pytest.raises(CommandError, match="has replaced"):
+        asyncio.run(request.do_update(1, UPDATE))
+
+    replica.router.topology.lost.add(1)
+    with pytest.raises(CommandError, match="restart the nodes of the other groups"):
+        asyncio.run(request.do_update(1, UPDATE))
+
+    replica, gossip = started(ClusterDown("the survivor has stopped"))
+    asyncio.run(GroupRequest(replica, Mock(), gossip, "token").do_update(1, UPDATE))
+    replica.log.assert_awaited_once_with("register", 1, Listing("token", LOST), False)
+
+
+def test_a_report_of_the_old_members_does_not_change_the_map() -> None:
+    replica, gossip = started(RECOVERED, OLD)
+    asyncio.run(gossip.poll(1))
+    with pytest.raises(ClusterDown, match="has replaced"):
+        asyncio.run(gossip.poll(1))
+    assert replica.router.topology.reports[1].members == SURVIVOR
+
+
+def test_updates_are_understood_by_and_from_earlier_releases() -> None:
+    assert decode(encode(UPDATE), Listing) == Listing("token", LOST)
+    assert decode(encode(Listing("token", LOST)), ListingUpdate) == ListingUpdate("token", LOST)
